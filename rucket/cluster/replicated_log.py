@@ -194,6 +194,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         self._apply: ApplyEntries | None = None
         self._refuse: RefusePayloads | None = None
         self._led_s = ports.clock.monotonic_s()
+        self._has_met_leader = False
         self._catching_up = CatchingUp(
             self, self._commands, ports.disk, ports.places, ports.tasks, ports.clock
         )
@@ -338,7 +339,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
     @property
     def is_ready(self) -> bool:
         """Whether this node can serve clients: it takes part, and knows the leader."""
-        return self.state in SERVING and not self._is_leaderless()
+        return self.state in SERVING and self._has_met_leader and not self._is_leaderless()
 
     def view(self) -> ClusterView:
         """How this node sees its cluster."""
@@ -617,7 +618,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         followed = 0 if self._learner.anchor is None else self._learner.anchor.index
         self._barriers.applied(max(member.applied, followed))
         if member.has_leader:
-            self._led_s = self._clock.monotonic_s()
+            self._led_s, self._has_met_leader = self._clock.monotonic_s(), True
         elif self._is_leaderless():
             self._barriers.fail(self._majority_lost())
             self._ask_anybody()

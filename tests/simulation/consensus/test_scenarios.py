@@ -389,6 +389,24 @@ def test_a_node_says_in_its_log_why_it_answers_nobody(caplog: pytest.LogCaptureF
     assert "answered again" in answered
 
 
+def test_a_node_that_starts_without_a_leader_is_never_ready() -> None:
+    """Else Kubernetes and load balancers would send it requests that it has to refuse."""
+
+    async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
+        alone = await _begin(cluster, tasks)
+        for node in cluster.nodes.values():
+            node.go_away(1000)
+        alone.start()
+        for _ in range(500):
+            assert alone.log is None or not alone.log.is_ready
+            await tasks.sleep(0.01)
+
+        next(node for node in cluster.nodes.values() if node is not alone).start()
+        await _until(tasks, lambda: alone.log.is_ready)
+
+    run_scenario(0, scenario)
+
+
 def test_who_votes_no_more_goes_on_at_once_though_nobody_writes() -> None:
     """It has all there is, and its clients are served like others."""
 

@@ -36,8 +36,12 @@ def test_a_server_restored_from_a_copy_doesnt_cost_a_write(tmp_path: Path) -> No
         copied.stop()
         shutil.copytree(copied.data_dir, tmp_path / "copy", ignore=shutil.ignore_patterns("*.sock"))
         copied.start()
+        through_copied = cluster.client(restored)  # it answers once its journal has the write
         for number in range(10):
-            client.put_object(Bucket="shared", Key=f"before/{number}", Body=b"x")
+            through_copied.put_object(Bucket="shared", Key=f"before/{number}", Body=b"x")
+        # The leader passes on how far journals go once a second, and at once to a node that starts.
+        cluster.servers[away].stop()
+        cluster.servers[away].start()
         await_that(lambda: cluster.view(leader)["leader"] == leader, "the same one leads")
         cluster.servers[away].stop()
         client.put_object(Bucket="shared", Key="confirmed by two", Body=b"x")

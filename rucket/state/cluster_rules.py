@@ -83,7 +83,9 @@ def removal_refusal(nodes: Iterable[ClusterNode], leaving: ClusterNode, version:
     left = [node for node in nodes if node.name != leaving.name and node.state is NodeState.MEMBER]
     joined = [node for node in left if node.has_joined or version < JOINING_VERSION]
     awaited = [node.name for node in left if node not in joined]
-    remedy = f"Start {' and '.join(awaited)} first." if awaited else "Add another one first."
+    remedy = "Add another one first."
+    if awaited:
+        remedy = f"Start {' and '.join(awaited)} first; a node counts some seconds after its start."
     if len(joined) < NODE_COUNT_MIN:
         return (
             f"Without {leaving.name}, {len(joined)} nodes would be left; a cluster needs "
@@ -91,8 +93,8 @@ def removal_refusal(nodes: Iterable[ClusterNode], leaving: ClusterNode, version:
         )
     if leaving.may_vote and sum(node.may_vote for node in joined) < NODE_COUNT_MIN:
         return (
-            f"{leaving.name} is one of {NODE_COUNT_MIN} that may decide, and no other node may "
-            "take its place. Add one that may first."
+            f"{leaving.name} is one of {NODE_COUNT_MIN} voters, and no other node may become a "
+            "voter. Add a node that may vote first."
         )
     return ""
 

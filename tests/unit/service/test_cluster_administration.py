@@ -116,7 +116,7 @@ def test_enough_nodes_stay_that_may_decide() -> None:
         await add_node(gateway, "four", "10.0.0.4:9002", may_vote=False, is_planned=False)
         await _start(gateway, "four", "10.0.0.4:9002")
 
-        with pytest.raises(RegionNeedsNode, match="three is one of 3 that may decide"):
+        with pytest.raises(RegionNeedsNode, match="three is one of 3 voters"):
             await remove_node(gateway, "three", is_lost=False, is_planned=False)
 
         await remove_node(gateway, "four", is_lost=False, is_planned=False)

@@ -13,15 +13,18 @@ from loadtests.bench.listing_workloads import ListPages, Page
 from loadtests.bench.processes import ProcessTree
 from loadtests.bench.store import Store
 from loadtests.bench.workloads import (
+    MIB,
     DeleteObjects,
     GetObjects,
     Mixed,
+    PutInChunks,
     PutObjects,
     UploadInParts,
     Workload,
 )
 
-LARGE_SIZE_BYTES = 64 * 1024 * 1024
+LARGE_SIZE_BYTES = 64 * MIB
+WARP_BATCH_COUNT = 100
 BOTO3_METHODS = ("PUT", "GET", "HEAD", "DELETE")
 
 
@@ -43,6 +46,8 @@ def workloads(options: Options) -> list[Workload]:
     found += [
         GetObjects(1024, "HEAD"),
         DeleteObjects(1_000 if options.quick else 5_000),
+        PutInChunks(MIB),
+        DeleteObjects(2_000 if options.quick else 10_000, batch_count=WARP_BATCH_COUNT),
         Mixed(),
         GetObjects(LARGE_SIZE_BYTES),
         UploadInParts(),

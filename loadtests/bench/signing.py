@@ -13,6 +13,9 @@ from loadtests.bench.endpoints import Endpoint
 
 EMPTY_SHA256 = hashlib.sha256(b"").hexdigest()
 UNSIGNED_PAYLOAD = "UNSIGNED-PAYLOAD"
+CHUNK_BYTES = 64 * 1024
+
+_SIGNED_CHUNKS = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD"
 
 
 class Signer:
@@ -41,9 +44,30 @@ class Signer:
         target, signed = self.signed(
             method, path, query=query, headers=headers, body_sha256=body_sha256
         )
-        length = "" if body_size is None else f"content-length: {body_size}\r\n"
-        sent = "".join(f"{name}: {value}\r\n" for name, value in signed.items())
-        return f"{method} {target} HTTP/1.1\r\n{sent}{length}\r\n".encode()
+        return _head(method, target, signed, body_size)
+
+    def put_in_chunks(
+        self, path: str, data: bytes, headers: dict[str, str] | None = None
+    ) -> tuple[bytes, bytes]:
+        """Return head and body of a PUT with a signature for each chunk, as minio-go sends it.
+
+        Source: Amazon S3 API reference, "Transferring Payload in Multiple Chunks".
+        """
+        headers = {
+            "content-encoding": "aws-chunked",
+            "x-amz-decoded-content-length": str(len(data)),
+            **(headers or {}),
+        }
+        target, signed = self.signed("PUT", path, headers=headers, body_sha256=_SIGNED_CHUNKS)
+        signature = signed["authorization"].rpartition("=")[2]
+        chunks = [data[start : start + CHUNK_BYTES] for start in range(0, len(data), CHUNK_BYTES)]
+        framed = []
+        for chunk in (*chunks, b""):
+            hashes = f"{signature}\n{EMPTY_SHA256}\n{hashlib.sha256(chunk).hexdigest()}"
+            signature = self._signature("AWS4-HMAC-SHA256-PAYLOAD", hashes)
+            framed += [f"{len(chunk):x};chunk-signature={signature}\r\n".encode(), chunk, b"\r\n"]
+        body = b"".join(framed)
+        return _head("PUT", target, signed, len(body)), body
 
     def signed(
         self,
@@ -90,9 +114,17 @@ class Signer:
         return f"{quoted_path}?{query}&X-Amz-Signature={self._sign(canonical)}"
 
     def _sign(self, canonical: str) -> str:
-        digest = hashlib.sha256(canonical.encode()).hexdigest()
-        to_sign = f"AWS4-HMAC-SHA256\n{self._time}\n{self._scope}\n{digest}"
+        return self._signature("AWS4-HMAC-SHA256", hashlib.sha256(canonical.encode()).hexdigest())
+
+    def _signature(self, algorithm: str, hashes: str) -> str:
+        to_sign = f"{algorithm}\n{self._time}\n{self._scope}\n{hashes}"
         return hmac.digest(self._key, to_sign.encode(), "sha256").hex()
+
+
+def _head(method: str, target: str, headers: dict[str, str], body_size: int | None) -> bytes:
+    length = "" if body_size is None else f"content-length: {body_size}\r\n"
+    sent = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
+    return f"{method} {target} HTTP/1.1\r\n{sent}{length}\r\n".encode()
 
 
 def canonical_query(query: dict[str, str]) -> str:

@@ -4,6 +4,7 @@ A workload is staged (objects put, requests signed), then run against the clock,
 `prepare` is called once for each store.
 """
 
+import base64
 import hashlib
 import random
 import re
@@ -13,8 +14,11 @@ from dataclasses import dataclass
 from itertools import count
 from typing import Protocol
 
+from typing_extensions import override
+
 from loadtests.bench.arguments import format_size
 from loadtests.bench.http_load import LoadError, Measured, Request, Script, run_scripts
+from loadtests.bench.signing import Signer
 from loadtests.bench.store import CONNECTION_COUNT, Store, body_of, check_content, object_key
 
 MIB = 1024 * 1024
@@ -74,9 +78,7 @@ class PutObjects:
         """Sign PUTs of keys that no run has used; a run that ends them starts over."""
         prefix = store.new_prefix("put")
         pool = _pool_count(self.size_bytes, PUT_POOL_BYTES, PUT_POOL_COUNT_MAX)
-        requests = store.put_requests(
-            prefix, range(pool), self.size_bytes, signs_bodies=self.signs_bodies
-        )
+        requests = self._requests(store, prefix, range(pool))
         written: list[int] = []
 
         def script(first: int) -> Script:
@@ -90,6 +92,29 @@ class PutObjects:
             ),
             verify=lambda: store.read_back(prefix, written, self.size_bytes),
         )
+
+    def _requests(self, store: Store, prefix: str, numbers: range) -> list[Request]:
+        return store.put_requests(prefix, numbers, self.size_bytes, signs_bodies=self.signs_bodies)
+
+
+@dataclass(frozen=True, slots=True)
+class PutInChunks(PutObjects):
+    """PUT with a signature for each 64 KiB of the body, as warp sends it over plain HTTP."""
+
+    @property
+    @override
+    def name(self) -> str:
+        """The name in the report."""
+        return f"{self.connection_count} clients chunked PUT {format_size(self.size_bytes)}"
+
+    @override
+    def _requests(self, store: Store, prefix: str, numbers: range) -> list[Request]:
+        signer = store.signer()
+        paths = {number: store.path(object_key(prefix, number)) for number in numbers}
+        return [
+            Request("PUT", *signer.put_in_chunks(path, body_of(number, self.size_bytes).data))
+            for number, path in paths.items()
+        ]
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,14 +172,21 @@ class GetObjects:
 
 @dataclass(frozen=True, slots=True)
 class DeleteObjects:
-    """DELETE of objects that were put just before, until none is left."""
+    """DELETE of objects that were put just before, until none is left.
+
+    Attributes:
+        batch_count: keys in each request; more than one go by DeleteObjects, as warp sends 100.
+    """
 
     object_count: int
     size_bytes: int = 1024
+    batch_count: int = 1
 
     @property
     def name(self) -> str:
         """The name in the report."""
+        if self.batch_count > 1:
+            return f"16 clients batch DELETE of {self.batch_count} keys"
         return f"16 clients DELETE {format_size(self.size_bytes)}"
 
     def prepare(self, store: Store) -> None:
@@ -165,20 +197,16 @@ class DeleteObjects:
         prefix = store.new_prefix("delete")
         store.seed(prefix, self.object_count, self.size_bytes)
         signer = store.signer()
-        requests = [
-            Request(
-                "DELETE",
-                signer.head("DELETE", store.path(object_key(prefix, number))),
-                expected_status=204,
-            )
-            for number in range(self.object_count)
-        ]
-        deleted: list[int] = []
+        keys = [object_key(prefix, number) for number in range(self.object_count)]
+        starts = range(0, self.object_count, self.batch_count)
+        batches = [keys[start : start + self.batch_count] for start in starts]
+        requests = [_delete_request(store, signer, batch) for batch in batches]
+        deleted: list[str] = []
 
         def script(first: int) -> Script:
-            for number in range(first, self.object_count, CONNECTION_COUNT):
+            for number in range(first, len(requests), CONNECTION_COUNT):
                 yield requests[number]
-                deleted.append(number)
+                deleted.extend(batches[number])
 
         def verify() -> None:
             listed = store.s3().list_objects_v2(Bucket=store.bucket, Prefix=f"{prefix}/")
@@ -251,12 +279,7 @@ class Mixed:
         puts = store.put_requests(prefix, range(pool), self.size_bytes)
         signer = store.signer()
         deletes = [
-            Request(
-                "DELETE",
-                signer.head("DELETE", store.path(object_key(prefix, number))),
-                expected_status=204,
-            )
-            for number in range(pool)
+            _delete_request(store, signer, [object_key(prefix, number)]) for number in range(pool)
         ]
 
         def script(first: int) -> Script:
@@ -282,6 +305,23 @@ class Mixed:
     @property
     def _pool(self) -> int:
         return _pool_count(self.size_bytes, GET_POOL_BYTES, GET_POOL_COUNT_MAX) - 1
+
+
+def _delete_request(store: Store, signer: Signer, keys: list[str]) -> Request:
+    if len(keys) == 1:
+        return Request("DELETE", signer.head("DELETE", store.path(keys[0])), expected_status=204)
+    rows = "".join(f"<Object><Key>{key}</Key></Object>" for key in keys)
+    document = f"<Delete><Quiet>false</Quiet>{rows}</Delete>".encode()
+    md5 = hashlib.md5(document, usedforsecurity=False).digest()
+    head = signer.head(
+        "POST",
+        f"/{store.bucket}",
+        query={"delete": ""},
+        headers={"content-md5": base64.b64encode(md5).decode()},
+        body_sha256=hashlib.sha256(document).hexdigest(),
+        body_size=len(document),
+    )
+    return Request("DELETE", head, document)
 
 
 def _upload(store: Store, key: str) -> Script:

@@ -228,6 +228,7 @@ def throughput_table(report: ClusterReport) -> Table:
             "p99 ms",
             "p99.9 ms",
             "longest ms",
+            "server CPU µs",
             f"{target} ÷ this",
         ),
         tuple(
@@ -236,6 +237,7 @@ def throughput_table(report: ClusterReport) -> Table:
                 row.store,
                 round(row.per_second, 1),
                 *(round(row.percentile_ms(share), 2) for share in (0.5, 0.9, 0.99, 0.999, 1.0)),
+                cpu_us if (cpu_us := row.server_cpu_us_per_unit) is None else round(cpu_us),
                 ratio
                 if (ratio := ratios.get((row.workload, row.store))) is None
                 else round(ratio, 2),

@@ -71,9 +71,9 @@ def test_aims_that_are_missed_are_marked(tmp_path: Path) -> None:
     assert "removed 4 1.5 5 60 12" in lines
     assert "removed PUT 10 12 1.2 yes" in lines
     assert [line for line in lines if line.startswith("PUT")] == [
-        "PUT 3 nodes 5 100 100 100 100 100 -",
-        "PUT one node 10 100 100 100 100 100 0.5",
-        "PUT MinIO 4 100 100 100 100 100 1.25",
+        "PUT 3 nodes 5 100 100 100 100 100 - -",
+        "PUT one node 10 100 100 100 100 100 - 0.5",
+        "PUT MinIO 4 100 100 100 100 100 - 1.25",
     ]
     page = " ".join((tmp_path / "new" / "index.html").read_text().split())
     assert "p99 doubles, or more, while a lost node is replaced" in page

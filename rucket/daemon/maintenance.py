@@ -55,6 +55,7 @@ from rucket.observe.metric_directory import DIRECTORY as METRICS_DIRECTORY
 from rucket.observe.metrics import StoredMetrics
 from rucket.observe.metrics_server import MetricsServer, process_metrics, serve_metrics
 from rucket.ports.jobs import JobName
+from rucket.runtime.cpu_load import CpuLoad
 from rucket.runtime.system import SystemClock
 from rucket.runtime.system_threads import SystemThreads
 
@@ -129,7 +130,7 @@ async def main(
         members = cluster.members
         fit, rate = FitOfBlobs(own, members), settings.cluster.repair_max_bytes_per_s
         jobs += [
-            copies.compaction.job(JobName.REPAIR, REPAIR_RETRY_S),
+            copies.compaction.job(JobName.REPAIR, REPAIR_RETRY_S, yields=True),
             build_absent_count(own, members, parts.tasks, copies.metrics, resources),
             Refitting(gateway, fit, copies.metrics, rate, throttle).job(),
         ]
@@ -147,7 +148,13 @@ async def main(
 
     runner = Runner(
         RunnerPorts(
-            parts.tasks, gateway.clock, gateway.random, parts.index, gateway.cluster, JobMetrics()
+            parts.tasks,
+            gateway.clock,
+            gateway.random,
+            parts.index,
+            gateway.cluster,
+            JobMetrics(),
+            CpuLoad(gateway.clock).is_saturated,
         )
     )
     tasks += [

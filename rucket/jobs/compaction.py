@@ -102,9 +102,11 @@ class PacedCompaction:
         self._throttle = throttle
         self._current = 0
 
-    def job(self, name: JobName, retry_s: float = RETRY_S) -> Job:
+    def job(self, name: JobName, retry_s: float = RETRY_S, *, yields: bool = False) -> Job:
         """The steps, with their schedule. Damage on one device holds up no others."""
-        return Job(name=name, step=paced(self.step), retry_s=retry_s, after_damage_s=retry_s)
+        return Job(
+            name=name, step=paced(self.step), retry_s=retry_s, after_damage_s=retry_s, yields=yields
+        )
 
     async def step(self) -> float:
         """Does a bounded piece of work.

@@ -137,6 +137,7 @@ class Refitting:
             name=JobName.RE_ENCODING,
             step=paced(self.step),
             is_leaders=True,
+            yields=True,
             retry_s=RETRY_S,
             after_damage_s=RETRY_S,
             stand_by=self.forget,

@@ -41,6 +41,11 @@ LEADER_LOOK_S: Final = 1.0
 SWITCHES_LOOK_S: Final = 1.0
 REMINDER_S: Final = 60 * 60.0
 
+YIELD_FACTOR: Final = 2.0
+YIELD_S_MAX: Final = 0.5
+"""A job that yields pauses so many times as long as its step took, up to this: a longer step has
+waited for something else than a processor."""
+
 _WAKEABLE_S_MIN: Final = 1.0
 """Shorter pauses aren't cut short: a timer alone costs less, and is more exact."""
 
@@ -107,6 +112,8 @@ class Job:
         part: the target or region that it works on.
         unit: of `Turn.done_count`.
         is_leaders: whether the leader does it for all nodes of a cluster.
+        yields: whether it works a third of the time while the node's processors are saturated. For
+            a job whose rate is more than they can do beside requests.
         first_pause_s: before the first step.
         retry_s_max: after each further failure the pause doubles, up to this; 0: it stays the same.
         after_damage_s: the pause after a step that found damage.
@@ -122,6 +129,7 @@ class Job:
     part: str = ""
     unit: str = ""
     is_leaders: bool = False
+    yields: bool = False
     first_pause_s: float = 0.0
     retry_s_max: float = 0.0
     after_damage_s: float = AFTER_DAMAGE_S
@@ -143,6 +151,7 @@ class RunnerPorts:
     Attributes:
         index: shows the switches of operators.
         cluster: says which node leads; None for a server on its own.
+        is_saturated: whether the node's processors have no idle time. Doesn't block.
     """
 
     tasks: Tasks
@@ -151,6 +160,7 @@ class RunnerPorts:
     index: IndexReader
     cluster: Cluster | None
     observer: JobMetrics
+    is_saturated: Callable[[], bool] = lambda: False
 
 
 class PassingTrouble:
@@ -288,7 +298,7 @@ class Runner:
             run.state = JobState.RUNNING
             if is_wanted:
                 job.hurry()
-            turn = await job.step()
+            turn = await self._step(job)
         except OperatingError as error:
             run.state, run.last_error, run.last_error_ms = JobState.FAILING, str(error), now_ms()
             self._ports.observer.failed(job.name)
@@ -302,6 +312,15 @@ class Runner:
         if turn.pause_s:
             run.state = JobState.COMPLETE if turn.pause_s == math.inf else JobState.WAITING
         return turn.pause_s
+
+    async def _step(self, job: Job) -> Turn:
+        now_s = self._ports.clock.monotonic_s
+        began_s = now_s()
+        turn = await job.step()
+        if not (job.yields and self._ports.is_saturated()):
+            return turn
+        yielded_s = min(YIELD_FACTOR * (now_s() - began_s), YIELD_S_MAX)
+        return turn._replace(pause_s=max(turn.pause_s, yielded_s))
 
     async def _is_leading(self) -> bool:
         """Whether this node does the job for all."""

@@ -86,6 +86,7 @@ class World:
         self.cluster = Cluster()
         self.seen = Seen()
         self.runs_s: list[float] = []
+        self.is_saturated = False
         ports = RunnerPorts(
             self.tasks,
             SimulatedClock(self.scheduler, "maintenance", 0),
@@ -93,6 +94,7 @@ class World:
             self.index,
             self.cluster,
             self.seen,
+            lambda: self.is_saturated,
         )
         self.runner = Runner(ports)
 
@@ -129,6 +131,32 @@ def world() -> Iterator[World]:
     made = World()
     yield made
     made.scheduler.close()
+
+
+@pytest.mark.parametrize(
+    ("yields", "is_saturated", "step_s", "runs_s"),
+    [
+        (True, True, 0.2, [0.0, 0.6, 1.2]),
+        (True, True, 3.0, [0.0, 3.5, 7.0]),
+        (True, False, 0.2, [0.0, 0.3, 0.6]),
+        (False, True, 0.2, [0.0, 0.3, 0.6]),
+    ],
+)
+def test_a_job_that_yields_leaves_saturated_processors_to_requests(
+    world: World, *, yields: bool, is_saturated: bool, step_s: float, runs_s: list[float]
+) -> None:
+    """Two thirds of the time, in bounded pauses; with idle processors it keeps its pace."""
+    world.is_saturated = is_saturated
+    counted = world.step(0.1)
+
+    async def step() -> Turn:
+        turn = await counted()
+        await world.tasks.sleep(step_s)
+        return turn
+
+    world.run(Job(name="repair", step=step, retry_s=1.0, yields=yields), world.tasks.sleep(8.0))
+
+    assert world.runs_s[:3] == runs_s
 
 
 def test_a_job_pauses_for_as_long_as_its_step_says(world: World) -> None:

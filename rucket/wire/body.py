@@ -287,7 +287,8 @@ class RequestBody(Body):
 
     async def _decode(
         self, decoder: ChunkedPayloadDecoder, data: bytes | bytearray
-    ) -> bytes | memoryview:
+    ) -> bytearray | memoryview:
+        """The payload in `data`; several chunks in a buffer that `ingest` takes without a copy."""
         framed_bytes_max = self._size_bytes_max * _FRAMING_BYTES_PER_PAYLOAD_BYTE
         if self._incoming.received_bytes > framed_bytes_max + _FRAMING_BYTES_MAX:
             raise self._too_large(self._incoming.received_bytes)
@@ -295,7 +296,7 @@ class RequestBody(Body):
             pieces = await self._tasks.run_blocking(decoder.feed, data)
         else:
             pieces = decoder.feed(data)
-        return pieces[0] if len(pieces) == 1 else b"".join(pieces)
+        return pieces[0] if len(pieces) == 1 else bytearray().join(pieces)
 
     def _too_large(self, size_bytes: int) -> EntityTooLarge:
         return EntityTooLarge(

@@ -591,12 +591,13 @@ class _Upload(CopyUpload):
         connection.endheaders()
 
     def _send_bytes(self, connection: Connection, data: bytes) -> None:
-        if self._size_bytes is None:
-            connection.send(b"%x\r\n" % len(data))
-            connection.send(data)
-            connection.send(b"\r\n")
-        else:
-            connection.send(data)
+        with connection.corked(len(data)):
+            if self._size_bytes is None:
+                connection.send(b"%x\r\n" % len(data))
+                connection.send(data)
+                connection.send(b"\r\n")
+            else:
+                connection.send(data)
 
     def _send_end(self, connection: Connection) -> None:
         self._send_bytes(connection, CRC.pack(self._crc))

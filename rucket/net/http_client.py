@@ -34,6 +34,7 @@ IDLE_S_MAX: Final = 5.0
 
 _IDLE_CONNECTIONS_MAX: Final = 32
 _HEADERS_MAX: Final = 4096
+_TLS_RECORD_BYTES: Final = 16 * 1024
 _PORTS: Final = {"http": http.client.HTTP_PORT, "https": http.client.HTTPS_PORT}
 
 # An object may have more metadata than the 100 headers that the library takes.
@@ -69,13 +70,27 @@ class Connection(http.client.HTTPConnection):
         answer_size_bytes_max: int,
     ) -> HttpAnswer:
         """See `HttpClient.ask`."""
-        self.request(method, target, body or None, headers)
+        with self.corked(len(body)):
+            self.request(method, target, body or None, headers)
         answer = self.getresponse()
         data = answer.read(answer_size_bytes_max)
         is_whole = len(data) < answer_size_bytes_max or answer.isclosed()
         if is_whole and answer.length:
             raise http.client.IncompleteRead(data, answer.length)
         return HttpAnswer(answer.status, data, is_whole, answer.headers)
+
+    @contextmanager
+    def corked(self, size_bytes: int) -> Iterator[None]:
+        """Has the bytes that are sent meanwhile leave in full packets. TLS writes each record by
+        itself, and each write would wake the receiver. Source: tcp(7), TCP_CORK.
+        """
+        if size_bytes <= _TLS_RECORD_BYTES:
+            yield
+            return
+        connected = self.sock
+        connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
+        yield  # a connection that has failed is closed
+        connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 0)
 
     def is_usable(self) -> bool:
         """Whether the other side hasn't closed it: nothing is to come while nothing is asked."""

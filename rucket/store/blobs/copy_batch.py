@@ -23,7 +23,7 @@ def write_copies(disk: Disk, files: FileBlobs, copies: Sequence[tuple[BlobId, Bu
     writers: list[FileBlobWriter] = []
     try:
         for blob_id, data in copies:
-            writer = files.take_copy(blob_id, len(data))
+            writer = files.take_copy(blob_id, None)  # one write needs no room reserved before
             writers.append(writer)
             writer.write(data)
             writer.complete()

@@ -203,7 +203,7 @@ class _HttpsHandler(HTTPSHandler):
 
 
 class _NoRedirects(HTTPRedirectHandler):
-    """What is signed for one server is sent to no other."""
+    """Refuses redirects: a request that is signed for one server is sent to no other."""
 
     @override
     def redirect_request(self, *_: object) -> None:
@@ -211,7 +211,7 @@ class _NoRedirects(HTTPRedirectHandler):
 
 
 def _json(data: bytes) -> Any:
-    """What an answer says; None for one that isn't JSON."""
+    """The document in an answer; None for one that isn't JSON."""
     try:
         return json.loads(data)
     except ValueError:

@@ -1,4 +1,4 @@
-"""What `rucket backup`, `restore` and `verify` do with backups of the whole store."""
+"""Backups of the whole store, for `rucket backup`, `restore` and `verify`."""
 
 from __future__ import annotations
 

@@ -70,7 +70,7 @@ def inspect_segment(
 
 
 def _records(directory: DataDirectory, segment_id: bytes) -> Iterator[FoundRecord]:
-    """Those of a segment, whatever device it is on.
+    """The records of a segment, whatever device it is on.
 
     Raises:
         FileNotFoundError: it is on none.

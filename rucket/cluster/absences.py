@@ -75,7 +75,7 @@ class Absences:
         now_s: float,
         now_ms: int,
     ) -> OutChange | None:
-        """What is to be changed next; None if all is as it should be.
+        """The next change of a node's state; None if none is due.
 
         Args:
             copy_count: of a blob: so many nodes have to be left.

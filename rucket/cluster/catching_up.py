@@ -48,7 +48,7 @@ HOW_TO_FILL: Final = (
     "give this node a new data_dir, which the others fill; keep the old one, which may hold the "
     "last replica of a blob"
 )
-"""What there is to do about a node whose data can't go together with that of its cluster."""
+"""The remedy for a node whose data doesn't fit that of its cluster."""
 
 _logger = logging.getLogger(__name__)
 
@@ -123,7 +123,7 @@ class CatchingUp:
         self.trouble = trouble
 
     def connection_lost(self) -> None:
-        """What was asked for may never come."""
+        """Gives up the request in flight: its answer may never come."""
         self._asked_s = 0.0
 
     def answered(self, name: str, message: Fetched | CheckpointPiece) -> None:

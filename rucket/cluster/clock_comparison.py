@@ -50,7 +50,7 @@ class Deviation(NamedTuple):
 
 
 class ClockComparison:
-    """What this node knows of other clocks."""
+    """The clocks of other nodes, as this node has measured them."""
 
     def __init__(self) -> None:
         self._samples: dict[str, deque[_Sample]] = {}

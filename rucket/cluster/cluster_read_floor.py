@@ -33,7 +33,7 @@ _logger = logging.getLogger(__name__)
 def floor_of_member(
     index: IndexReader, lowest_floor_hlc: Callable[[], int | None], threads: Threads
 ) -> Callable[[], int]:
-    """What this node answers. Blocks, and may be called on any thread.
+    """The read floor that this node reports. Blocks, and may be called on any thread.
 
     Args:
         index: for this use alone.

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
 
 UNREADABLE: Final = (CorruptionError, DeviceError, FileNotFoundError)
-"""What a copy may be, for which another one stands in."""
+"""The failures of a replica for which another one stands in."""
 
 
 def open_copy(others: list[Member], blob_id: BlobId, trouble: Exception) -> BlobReader:

@@ -63,8 +63,8 @@ def parse_profile(text: str) -> Profile:
 
 
 def profile_for(wanted: Profile, node_count: int) -> Profile | None:
-    """What comes next to a profile with so many nodes that can be lost one by one; None where
-    fragments would take no less room than copies.
+    """The nearest profile for so many nodes that can be lost one by one; None where fragments would
+    take no less room than copies.
     """
     data_count = min(wanted.data_count, node_count - _COUNT_MIN)
     if data_count < _COUNT_MIN:
@@ -105,7 +105,7 @@ def profile_within(
 
 
 class Piece(NamedTuple):
-    """What the header of a piece says.
+    """The header of a piece.
 
     Attributes:
         stripe_size_bytes: how many bytes its stripe has.
@@ -158,7 +158,7 @@ class Coder:
         return pieces
 
     def look_at(self, header: bytes) -> Piece:
-        """What a piece says of itself.
+        """Reads the header of a piece.
 
         Raises:
             CorruptionError: it isn't one.

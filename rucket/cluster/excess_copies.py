@@ -38,7 +38,7 @@ _LOOK_COST_BYTES: Final = 4096
 
 @dataclass(frozen=True, slots=True)
 class ExcessCopyPorts:
-    """What the removal stands on.
+    """The ports of the removal.
 
     Attributes:
         own: the blobs of this node alone.

@@ -63,8 +63,8 @@ class Learners:
     def news(
         self, names: Iterable[str], anchor: Anchor, hlc: int, now_s: float
     ) -> Mapping[str, Leads]:
-        """What to tell each of them, now that all is applied up to `anchor`, whose last command has
-        the stamp `hlc`.
+        """The message for each learner, now that all is applied up to `anchor`, whose last command
+        has the stamp `hlc`.
         """
         told_s, told_index = self._told
         if anchor.index == told_index and now_s - told_s < TOLD_AGAIN_S:
@@ -88,7 +88,7 @@ class Learners:
 
 
 class Told(NamedTuple):
-    """What a node without a vote does next.
+    """The next work of a learner.
 
     Attributes:
         leader: the one that has told it last.
@@ -129,8 +129,8 @@ class Learner:
         self.anchor, self._told = None, []
 
     def take(self, last: int, last_hlc: int) -> Told | None:
-        """What follows from all that the leader has said, for a node that has commands up to
-        `last`, which has the stamp `last_hlc`; None if it has said nothing.
+        """The work that follows from the leader's messages, for a node that has commands up to
+        `last`, which has the stamp `last_hlc`; None if there was no message.
         """
         told, self._told = self._told, []
         if not told:

@@ -50,7 +50,7 @@ class LinkUser(Protocol):
     """The receiver of messages and changes of the links."""
 
     def greeting(self) -> tuple[int, Greeting]:
-        """What this node says of itself now, and its term."""
+        """This node's term and its present greeting."""
         ...
 
     def greeted(self, greeting: Greeting, asked_s: float | None = None) -> None:
@@ -202,7 +202,7 @@ class Links:
                 self._user.link_down(name)
 
     async def _hear(self, link: _Link, connection: Connection) -> list[bytes]:
-        """What comes next. A process that hangs keeps its connections: one that has said nothing
+        """The next messages. A process that hangs keeps its connections: one that has said nothing
         for long is greeted, and has to answer.
         """
         try:

@@ -63,7 +63,7 @@ class Rule(enum.StrEnum):
 
 
 LEVELS: Final = ("region", "zone", "rack", "host")
-"""What a location may name, the largest first."""
+"""The levels of a location, the largest first."""
 
 
 def without_host(location: str) -> str:
@@ -176,8 +176,8 @@ class ClusterMap:
     # --- fragments
 
     def profile_for(self, wanted: Profile) -> Profile | None:
-        """What comes next to a profile with these nodes, such that the loss of a whole failure
-        domain leaves enough to read; None where fragments would take no less room than copies.
+        """The nearest profile for these nodes, such that the loss of a whole failure domain leaves
+        enough to read; None where fragments would take no less room than copies.
         """
         if isinstance(self._spread, FlatSpread):
             return profile_for(wanted, self._spread.domain_count)
@@ -212,8 +212,8 @@ def _flat_domain(node: ClusterNode, rule: Rule) -> str:
 
 
 def failure_domains(node: ClusterNode, rule: Rule) -> Sequence[str]:
-    """Those of a node, from the level of a rule down. A level that its location leaves out has the
-    next smaller domain for itself.
+    """The failure domains of a node, from the level of a rule down. A level that its location
+    leaves out has the next smaller domain for itself.
     """
     location = parse_location(node.location)
     level = "host" if rule is Rule.REPLICATED else rule.value.removesuffix("-aware")

@@ -90,7 +90,7 @@ class Proposals:
         return late
 
     def for_leader(self, term: int, leader: str) -> list[Forward]:
-        """What has to go now to the leader of a term of which an entry is applied here."""
+        """The proposals to send now to the leader of a term of which an entry is applied here."""
         if (term, leader) != self._leader:
             self._leader = (term, leader)
             self._unsent = list(self._numbers)

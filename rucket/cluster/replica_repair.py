@@ -304,8 +304,8 @@ class ReplicaRepairer:
             yield _LOOK_COST_BYTES
 
     def _find_by_danger(self) -> Iterator[BlobId | None]:
-        """What isn't here, those blobs first that several nodes had which are away now: there may
-        be more than can be known of at a time.
+        """Missing blobs, first the ones whose replicas were on several absent nodes: there may be
+        more than can be held in memory.
         """
         members = self._ports.members
         away = {member.name for member in members.others if member.is_away}
@@ -316,8 +316,8 @@ class ReplicaRepairer:
         yield from self._find_unlisted(lambda _: True)
 
     def _find_unlisted(self, is_looked_for: Callable[[BlobId], bool]) -> Iterator[BlobId | None]:
-        """What rows name, should be here and isn't listed, or is a fragment, which may be another
-        one than it should; None now and then, where there is nothing. Both lists are in order.
+        """Referenced blobs that belong here and aren't listed, and all fragments, which may have
+        the wrong number; None now and then, where there is nothing. Both lists are in order.
         """
         prefixes = (bytes([first]) for first in range(256))
         every = (BlobId(each) for prefix in prefixes for each in self._ports.named_blobs(prefix))

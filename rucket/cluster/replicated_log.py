@@ -108,7 +108,7 @@ _logger = logging.getLogger(__name__)
 
 
 class State(enum.StrEnum):
-    """What a node does in its cluster."""
+    """The role of a node in its cluster."""
 
     FOUNDING = "has never belonged to a cluster: meets one, or founds it with others"
     JOINING = "waits for a leader to say whether it votes, and is filled"
@@ -132,7 +132,7 @@ SERVING: Final = frozenset({State.LEARNER, State.FOLLOWER, State.LEADER})
 
 @dataclass(frozen=True, slots=True)
 class MemberPorts:
-    """What a node is made of.
+    """The ports of a node.
 
     Attributes:
         commands: the log of commands, which is synced when it is told to.
@@ -264,7 +264,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
 
     @override
     async def run(self, apply: ApplyEntries, refuse: RefusePayloads) -> NoReturn:
-        """What was submitted is applied, or refused with CommitUnknownError where that takes too
+        """Applies submitted commands, or refuses them with CommitUnknownError where that takes too
         long.
         """
         self._apply, self._refuse = apply, refuse
@@ -326,7 +326,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
     # --- how it is
     @property
     def state(self) -> State:
-        """What this node does now."""
+        """The present role of this node."""
         member = self._member
         if member is None:
             return State.FOUNDING

@@ -40,7 +40,7 @@ class WriteQuorum:
         return len(self._holders) + self._pending_count < self._needed_count
 
     def told_by(self, member: Member) -> Callable[[bool], None]:
-        """What is to be told, once, whether a node has them."""
+        """A callback that is told, once, whether a node has the blobs."""
 
         def ended(has_them: bool) -> None:  # noqa: FBT001 - a port calls it
             with self._lock:

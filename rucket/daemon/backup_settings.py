@@ -82,7 +82,7 @@ class BackupSettings(Section):
         return self
 
     def problem_with(self, place: str) -> str:
-        """What is missing for backups to go to a place; empty if nothing is."""
+        """The setting that is missing for backups to go to a place; empty if none is."""
         if not place.startswith(S3_SCHEME):
             return ""
         given = {

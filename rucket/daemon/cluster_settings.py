@@ -200,7 +200,7 @@ class ClusterSettings(Section):
 
     @property
     def dns_server_address(self) -> BindAddress | None:
-        """Who is asked about members; None: whom the system asks."""
+        """The DNS server that is asked about members; None: the system's."""
         return parse_bind_address(self.dns_server) if self.dns_server else None
 
     @property

@@ -71,7 +71,7 @@ class Ec2Settings(Section):
         return self
 
     def question(self, tag: str, value: str) -> Ec2Question:
-        """What is asked for the instances with a tag.
+        """The query for the instances with a tag.
 
         Raises:
             ConfigurationError: a file can't be used.

@@ -120,7 +120,7 @@ class EncryptionSettings(Section):
         return self.model_copy(update=changes)
 
     def key_service(self, random: Random) -> KeyService | None:
-        """What seals keys for SSE-KMS; None if there is nothing."""
+        """The service that seals keys for SSE-KMS; None if there is none."""
         named = (key.get_secret_value().rpartition(":") for key in self.kms_keys)
         keys = {name: bytes.fromhex(digits) for name, _, digits in named}
         vault = self.vault.key_service()

@@ -76,7 +76,7 @@ class GeoSettings(Section):
         return parse_bind_address(self.bind) if self.bind else self.addresses[own_region][0]
 
     def problem(self, own_region: str) -> str:
-        """What is wrong with these settings on a server of a region; empty if nothing is."""
+        """The fault of these settings on a server of a region; empty if there is none."""
         if not self.is_on:
             return ""
         own = self.addresses.get(own_region)

@@ -147,7 +147,7 @@ def with_members(settings: Settings, clock: Clock, sleep: Callable[[float], None
             )
     cluster = FoundCluster.of(asked, members, register)
     _log.info(
-        "this node knows its region",
+        "this node knows its cluster",
         node=cluster.node_id,
         members={name: str(address) for name, address in members.items()},
     )

@@ -1,4 +1,4 @@
-"""What settings have in common that say how another server is reached."""
+"""The common part of settings that say how another server is reached."""
 
 from __future__ import annotations
 

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
 
 PAGE_SIZE_BYTES: Final = 4096
-"""What offsets, sizes and addresses are multiples of: enough for any device."""
+"""The alignment of offsets, sizes and addresses: enough for any device."""
 
 DIRECT_SIZE_BYTES_MIN: Final = 512 * 1024
 """Below, to wait for the device at each write costs more than the copy."""

@@ -71,7 +71,7 @@ class OsFile(File):
 
     @override
     def write_at(self, offset: int, buffers: Sequence[Buffer]) -> None:
-        """What is large bypasses the page cache."""
+        """Large writes bypass the page cache."""
         with device_errors(self._path):
             if sum(map(len, buffers)) >= DIRECT_SIZE_BYTES_MIN:
                 self._write_large(offset, buffers)

@@ -20,7 +20,7 @@ _SIZE_BYTES_MIN: Final = 16 * 1024
 
 
 def _count_of_unused() -> int:
-    """What getrefcount says of an object that only one local variable refers to: it depends on the
+    """The reference count of an object that only one local variable refers to: it depends on the
     version of Python.
     """
     buffer = bytearray()

@@ -50,7 +50,7 @@ _DIGEST_SIZE_BYTES = {
 
 
 class ChecksumType(StrEnum):
-    """What a checksum covers: every byte of the object, or the digests of its parts."""
+    """The scope of a checksum: every byte of the object, or the digests of its parts."""
 
     COMPOSITE = "COMPOSITE"
     FULL_OBJECT = "FULL_OBJECT"

@@ -1,4 +1,4 @@
-"""What a bucket is configured with, as values: `BucketInfo.configurations` has them by name.
+"""The configurations of a bucket, as values: `BucketInfo.configurations` has them by name.
 
 Each value has the shape and the names of S3's XML (`rucket.wire.xml.configurations` reads and
 writes it): a field is an element, a tuple elements that repeat. Stored are one byte of
@@ -37,7 +37,7 @@ _REMEMBERED_MAX = 1024
 _encoder = msgspec.msgpack.Encoder()
 
 Number = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
-"""What can be stored."""
+"""A number that can be stored."""
 
 
 class Configuration(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"):
@@ -45,7 +45,7 @@ class Configuration(msgspec.Struct, frozen=True, omit_defaults=True, rename="pas
 
     @property
     def xml_attributes(self) -> str:
-        """What stands behind the name of its element."""
+        """The attributes of its element."""
         return ""
 
 
@@ -53,7 +53,7 @@ T = TypeVar("T", bound=Configuration)
 
 
 class PublicAccessBlock(Configuration, frozen=True):
-    """What keeps a bucket from being public."""
+    """The switches that keep a bucket from being public."""
 
     block_public_acls: bool = False
     ignore_public_acls: bool = False
@@ -62,7 +62,7 @@ class PublicAccessBlock(Configuration, frozen=True):
 
 
 class OwnershipRule(Configuration, frozen=True):
-    """Who owns what is written to a bucket; under ``BucketOwnerEnforced`` there are no ACLs."""
+    """The ownership of a bucket's new objects; under ``BucketOwnerEnforced`` there are no ACLs."""
 
     object_ownership: Literal["BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"]
 
@@ -118,7 +118,7 @@ class DefaultRetention(Configuration, frozen=True):
 
 
 class ObjectLockRule(Configuration, frozen=True):
-    """What holds for new versions."""
+    """The default retention of new versions."""
 
     default_retention: DefaultRetention | None = None
 
@@ -197,9 +197,7 @@ class AbortIncompleteMultipartUpload(Configuration, frozen=True):
 
 
 class LifecycleRule(Configuration, frozen=True, kw_only=True):
-    """What happens to some of a bucket's objects. `prefix` is the form of before there were
-    filters.
-    """
+    """The actions on some objects. `prefix` is the form of before there were filters."""
 
     expiration: LifecycleExpiration | None = None
     id: str | None = msgspec.field(default=None, name="ID")
@@ -230,13 +228,13 @@ class StoredLifecycle(LifecycleConfiguration, frozen=True):
 
 
 class IndexDocument(Configuration, frozen=True):
-    """What a folder's address shows."""
+    """The page for the address of a folder."""
 
     suffix: str
 
 
 class ErrorDocument(Configuration, frozen=True):
-    """What is shown for what isn't there."""
+    """The page for a missing key."""
 
     key: str
 
@@ -320,14 +318,14 @@ class Grantee(Configuration, frozen=True):
 
 
 class TargetGrant(Configuration, frozen=True):
-    """What somebody may do with the logs."""
+    """A permission on the logs."""
 
     grantee: Grantee
     permission: Literal["FULL_CONTROL", "READ", "WRITE"]
 
 
 class TargetGrants(Configuration, frozen=True):
-    """Who else may do something with the logs."""
+    """The permissions of others on the logs."""
 
     grant: tuple[TargetGrant, ...] = ()
 
@@ -370,7 +368,7 @@ def encode_configuration(configuration: Configuration) -> bytes:
 
 
 def decode_configuration(kind: type[T], stored: bytes) -> T:
-    """What `encode_configuration` encoded.
+    """The inverse of `encode_configuration`.
 
     Raises:
         UnknownFormatError: a newer Rucket wrote it.
@@ -392,6 +390,6 @@ def _decode(kind: type[T], stored: bytes) -> T:
 
 
 def find_configuration(bucket: BucketInfo, name: str, kind: type[T]) -> T | None:
-    """What a bucket is configured with under this name; None if nothing."""
+    """A bucket's configuration of this name; None if it has none."""
     stored = bucket.configurations.get(name)
     return None if stored is None else decode_configuration(kind, stored)

@@ -49,7 +49,7 @@ LACKING: Final = 2**64 - 1
 
 _SIZE: Final = struct.Struct(">I")
 BATCH_COST_BYTES: Final = ID_SIZE_BYTES + _SIZE.size
-"""What a blob takes in a batch besides its bytes."""
+"""The overhead of a blob in a batch."""
 
 
 class MalformedMessageError(ValueError):

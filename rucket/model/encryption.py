@@ -32,7 +32,7 @@ _ChunkSize = Annotated[int, msgspec.Meta(ge=4096, le=1024 * 1024)]
 
 
 class EncryptionRecord(Record, frozen=True):
-    """What is needed, besides the master key, to read an object.
+    """The keys and parameters that an object is read with, besides the master key.
 
     Attributes:
         key_id: the master key that the data key is wrapped under.
@@ -78,7 +78,7 @@ def encode_encryption_record(record: EncryptionRecord) -> bytes:
 
 
 def decode_encryption_record(encoded: bytes) -> EncryptionRecord:
-    """What `encode_encryption_record` made `encoded` of.
+    """The inverse of `encode_encryption_record`.
 
     Raises:
         UnknownFormatError: a newer Rucket wrote it.

@@ -431,7 +431,7 @@ class OutdatedFormatError(UnknownFormatError):
 
 
 class LogPositionLostError(OperatingError):
-    """What a consumer of the log would read next is no longer there.
+    """The next entry for a consumer of the log is no longer there.
 
     Args:
         after: the last record it has read.
@@ -448,7 +448,7 @@ class LogPositionLostError(OperatingError):
 
 
 class DeliveryFailedError(OperatingError):
-    """Somebody who is to be told of events didn't take them, or it isn't known whether they did."""
+    """A receiver of events didn't take them, or it isn't known whether it did."""
 
 
 class BackupTargetError(OperatingError):
@@ -456,7 +456,7 @@ class BackupTargetError(OperatingError):
 
 
 class EncryptionKeyError(OperatingError):
-    """What is stored is encrypted under a master key that isn't configured.
+    """Stored data is encrypted under a master key that isn't configured.
 
     Args:
         key_id: of the master key, hexadecimal digits.

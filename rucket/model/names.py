@@ -26,7 +26,7 @@ _FORBIDDEN_PREFIXES = ("xn--", "sthree-", "amzn-s3-demo-")
 _FORBIDDEN_SUFFIXES = ("-s3alias", "--ol-s3", ".mrap", "--x-s3")
 
 BUCKET_ARN_PREFIX = "arn:aws:s3:::"
-"""What policies put before the name of a bucket."""
+"""The prefix of a bucket's name in policies."""
 
 REGION_NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 

@@ -17,8 +17,9 @@ from typing import Annotated
 import msgspec
 
 UNDECODABLE = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
-"""What a decoder of msgspec raises for bytes that it can't read: text that isn't UTF-8 and nesting
-without end have errors of their own."""
+"""The errors of a msgspec decoder for bytes that it can't read: text that isn't UTF-8 and nesting
+without end have errors of their own.
+"""
 
 Id = Annotated[bytes, msgspec.Meta(min_length=16, max_length=16)]
 """An id that keys of rows begin with: were one the beginning of another, their rows would mix."""
@@ -64,7 +65,7 @@ class Checksum(Record, frozen=True):
 
 
 class PartSummary(Record, frozen=True):
-    """What stays known of a part once its upload is complete.
+    """The record of a part once its upload is complete.
 
     `stream_id` is 16 bytes in an encrypted object whose parts are a stream of chunks each
     (`rucket.model.encryption`), else empty.
@@ -117,7 +118,7 @@ class ReplicationStatus(Record, frozen=True):
 
 
 class VersionHistory(Record, frozen=True):
-    """What regions that hold the same objects have to know of a version, besides its stamp.
+    """The history of a version that replicating regions need, besides its stamp.
 
     Attributes:
         seen: by region, the newest of its versions that the writer had seen. What it hadn't seen
@@ -138,7 +139,9 @@ class VersionName(Record, frozen=True):
 
 
 NULL_VERSION = VersionName(0, b"")
-"""What was written while the bucket had no versioning, or had suspended it: S3's ``null``."""
+"""The version that was written while the bucket had no versioning, or had suspended it: S3's
+``null``.
+"""
 
 
 class ObjectMetadata(Record, frozen=True):
@@ -177,8 +180,8 @@ class ObjectMetadata(Record, frozen=True):
 
 
 class ObjectSummary(Record, frozen=True, gc=False):
-    """What listings show of an `ObjectMetadata`. It is decoded from the same bytes: its fields are
-    the first ones of that record, and what isn't shown is skipped, which halves the time.
+    """The fields of an `ObjectMetadata` that listings show. It is decoded from the same bytes: its
+    fields are the first ones of that record, and the rest is skipped, which halves the time.
     """
 
     version_id: msgspec.Raw
@@ -272,7 +275,7 @@ class Part(Record, frozen=True):
 
 
 class CompletedUpload(Record, frozen=True):
-    """What a repeated CompleteMultipartUpload is answered with.
+    """The answer to a repeated CompleteMultipartUpload.
 
     `parts_digest` stands for the request's list of parts: only the same request gets this answer.
     """
@@ -290,7 +293,7 @@ class CompletedUpload(Record, frozen=True):
 
 
 class IamUser(Record, frozen=True):
-    """What is known of a user below an account: what there is belongs to the account's root.
+    """A user below an account: buckets and objects belong to the account's root.
 
     Attributes:
         root_id: canonical id of the root.
@@ -312,7 +315,7 @@ class IamUser(Record, frozen=True):
 
 
 class User(Record, frozen=True):
-    """Somebody who signs requests.
+    """A principal that signs requests.
 
     Attributes:
         account_id: 12 digits that never change; where it is empty, the account follows from the
@@ -333,7 +336,7 @@ class User(Record, frozen=True):
 
 @enum.unique
 class NodeState(enum.IntEnum):
-    """What a node is to its cluster. The numbers are on disk."""
+    """The membership of a node in its cluster. The numbers are on disk."""
 
     MEMBER = 0
     LEAVING = 1
@@ -384,7 +387,7 @@ class PlacementChoice(Record, frozen=True):
 
 
 class AgreedPlacement(Record, frozen=True):
-    """What all nodes of a cluster compute keepers by.
+    """The placement by which all nodes of a cluster compute the nodes of a blob.
 
     Attributes:
         choice: that of all nodes, when they last had the same. None: they have had none yet.

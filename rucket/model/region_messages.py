@@ -1,4 +1,4 @@
-"""What regions that hold the same objects say to each other, over HTTP. Pure.
+"""Messages between replicating regions, over HTTP. Pure.
 
 ::
 
@@ -63,7 +63,7 @@ class MalformedMessageError(ValueError):
 
 
 class Greeting(Record, frozen=True):
-    """Who a region is.
+    """The identity of a region.
 
     Attributes:
         joined_as: what it is called among regions that hold the same; empty if it holds its own.
@@ -176,7 +176,7 @@ class Batch(Record, frozen=True):
 
 @enum.unique
 class Result(enum.IntEnum):
-    """What became of a change."""
+    """The outcome of a change."""
 
     TAKEN = 0
     WANTED = 1
@@ -197,7 +197,7 @@ class Result(enum.IntEnum):
 
 
 class Answer(Record, frozen=True):
-    """What became of each change of a batch.
+    """The outcome of each change of a batch.
 
     Attributes:
         ahead_ms: how far the newest stamp is ahead of the receiver's clock.

@@ -1,4 +1,4 @@
-"""What PutBucketReplication configures, as values (`rucket.model.configurations`).
+"""The configuration of PutBucketReplication, as values (`rucket.model.configurations`).
 
 ::
 
@@ -66,7 +66,7 @@ class ReplicationFilter(Configuration, frozen=True):
 
     @property
     def tags(self) -> tuple[Tag, ...]:
-        """Those that an object must have."""
+        """The tags that an object must have."""
         own = () if self.tag is None else (self.tag,)
         return own if self.and_ is None else own + self.and_.tag
 
@@ -123,7 +123,9 @@ class ReplicationDestination(Configuration, frozen=True, kw_only=True):
 
 
 class ReplicationRule(Configuration, frozen=True, kw_only=True):
-    """What is replicated, and where to. `prefix` is the form of before there were filters."""
+    """The objects to replicate, and their target. `prefix` is the form of before there were
+    filters.
+    """
 
     id: str | None = msgspec.field(default=None, name="ID")
     priority: Number | None = None
@@ -145,7 +147,7 @@ class ReplicationRule(Configuration, frozen=True, kw_only=True):
 
     @property
     def required_tags(self) -> tuple[Tag, ...]:
-        """What its objects are tagged with."""
+        """The tags that its objects must have."""
         return () if self.filter is None else self.filter.tags
 
     @property

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 @enum.unique
 class ScrubStage(enum.StrEnum):
-    """What a cycle is busy with. The words are on disk."""
+    """The stage of a scrub cycle. The words are on disk."""
 
     ROWS = "rows"
     BLOBS = "blobs"

@@ -30,7 +30,7 @@ CLASSES_BY_COLDNESS: Final = (
     "GLACIER",
     "DEEP_ARCHIVE",
 )
-"""Those that lifecycle rules may name, the coldest last."""
+"""The storage classes that lifecycle rules may name, the coldest last."""
 
 
 def may_cool(storage_class: str, other: str) -> bool:

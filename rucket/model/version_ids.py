@@ -23,14 +23,14 @@ _LENGTH = 32
 
 
 def version_id_of(metadata: ObjectMetadata) -> str:
-    """What clients call a version."""
+    """The version id that clients see."""
     return format_version_id(
         metadata.hlc, metadata.version_id, is_null_version=metadata.is_null_version
     )
 
 
 def format_version_id(hlc: int, version_id: bytes, *, is_null_version: bool) -> str:
-    """What clients call the version with this stamp and id."""
+    """The version id that clients see for this stamp and id."""
     if is_null_version:
         return NULL_VERSION_ID
     return base64.urlsafe_b64encode(_HLC.pack(hlc) + version_id).decode()

@@ -1,4 +1,4 @@
-"""What gateways and the node say to each other.
+"""Messages between gateways and the node process.
 
 A connection begins with a hello in both directions; then the gateway sends requests, and the node
 answers each, in any order. All numbers are little-endian.
@@ -40,7 +40,7 @@ _OUTCOME_START = struct.Struct("<BQQ")
 
 
 class RequestKind(enum.IntEnum):
-    """What a gateway asks."""
+    """The requests of a gateway."""
 
     COMMIT = 1
     STATUS = 2
@@ -51,7 +51,7 @@ class RequestKind(enum.IntEnum):
 
 
 class AnswerKind(enum.IntEnum):
-    """What the node answers."""
+    """The answers of the node process."""
 
     OUTCOME = 1
     STORAGE_FULL = 2
@@ -113,7 +113,7 @@ def decode(message: bytes) -> tuple[int, int, bytes]:
 
 
 def encode_position(position: int) -> bytes:
-    """What the payload of a repeated commit begins with."""
+    """The prefix of the payload of a repeated commit."""
     return _POSITION.pack(position)
 
 

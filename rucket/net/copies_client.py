@@ -214,12 +214,12 @@ class CopiesClient(Member):
             self._client.close()  # all others were closed before
 
     def begin(self, connection: Connection) -> None:
-        """Somebody waits for the member from now on, which the watch has an eye on."""
+        """A request waits for the node from now on; the watch has an eye on it."""
         with self.changed:
             self._busy[connection] = self._clock.monotonic_s()
 
     def end(self, connection: Connection) -> None:
-        """Nobody does any more."""
+        """The request waits no more."""
         with self.changed:
             self._busy.pop(connection, None)
 
@@ -231,7 +231,7 @@ class CopiesClient(Member):
         headers: dict[str, str] | None = None,
         timeout_s: float = ANSWER_S,
     ) -> HttpAnswer:
-        """What it answers.
+        """The node's answer to a request.
 
         Raises:
             DeviceUnavailableError: there is none.
@@ -357,7 +357,7 @@ class CopiesClient(Member):
 
     @override
     def delete_soon(self, blob_ids: Sequence[BlobId]) -> None:
-        """What isn't reached now is found there as orphans are."""
+        """Blobs on a node that isn't reached now are removed there as orphans."""
         with self.changed:
             if self._is_away or len(self._doomed) > DOOMED_MAX:
                 return
@@ -444,7 +444,7 @@ def _ending(span: Span, ended: Callable[[bool], None]) -> Callable[[bool], None]
 
 
 class _PendingRead(PendingRead):
-    """What a thread reads."""
+    """A read that runs in a thread."""
 
     def __init__(self, reading: Future[bytes]) -> None:
         self._reading = reading

@@ -37,7 +37,7 @@ _REASON_LENGTH_MAX: Final = 300
 
 @dataclass(frozen=True, slots=True)
 class Ec2Question:
-    """What is asked, and where.
+    """The query, and its endpoint.
 
     Attributes:
         url: of the API; http or https.
@@ -98,7 +98,7 @@ class Ec2Members(MemberFinder):
         return FoundMembers(members, tuple(troubles))
 
     def _instances(self) -> list[_Instance]:
-        """Those with the tag that run or will, sorted.
+        """The instances with the tag that run or will, sorted.
 
         Raises:
             _NoAnswerError: they aren't told.
@@ -156,7 +156,7 @@ def _is_place(address: str) -> bool:
 
 
 def _reason(content: bytes) -> str:
-    """What the API says of a refusal, which may be a page of HTML."""
+    """The API's reason for a refusal, which may be a page of HTML."""
     text = " ".join(content.decode(errors="replace").split())
     _, code, after = text.partition("<Message>")
     reason = after.partition("</Message>")[0] if code else text

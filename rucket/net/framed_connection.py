@@ -23,7 +23,7 @@ _UNSENT_BYTES_MAX = 256 * 1024 * 1024
 
 @enum.unique
 class FramingFault(enum.StrEnum):
-    """What is no message."""
+    """The ways in which bytes can fail to be a message."""
 
     OVERSIZE = "the other side announced a message that is too large"
     TRUNCATED = "the other side was gone in the middle of a message"

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from rucket.ports.clock import Clock
 
 FAILURES: Final = (OSError, http.client.HTTPException)
-"""What asking raises when there is no answer."""
+"""The errors of a request that gets no answer."""
 
 IDLE_S_MAX: Final = 5.0
 """Others close connections that nobody has used for a while: one that is about to be isn't used."""

@@ -64,7 +64,7 @@ class PooledPeer:
         return PooledCall(self, loan, request.size_bytes, span)
 
     def lost(self, error: Exception) -> PeerLostError:
-        """What is said of a failure."""
+        """The error that is raised for a failure."""
         return PeerLostError(f"{self.host}: {type(error).__name__} {error}")
 
 

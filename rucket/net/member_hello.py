@@ -1,4 +1,4 @@
-"""What members say first: each sends a hello and waits for the other's.
+"""The handshake of nodes: each sends a hello and waits for the other's.
 
 All numbers are little-endian::
 
@@ -32,7 +32,7 @@ _NEWEST: Final = struct.Struct("<H")
 
 
 class MemberHello(NamedTuple):
-    """What a hello says: `newest_version` is the feature level where the member doesn't say it."""
+    """A hello: `newest_version` is the feature level where the node doesn't say it."""
 
     feature_level: int
     newest_version: int

@@ -44,7 +44,7 @@ def derive_key(secret: str, purpose: str) -> bytes:
 
 
 def server_name(member: str) -> str:
-    """What a client has to expect of a member's certificate (`server_hostname`)."""
+    """The name that a client has to expect in a node's certificate (`server_hostname`)."""
     return member + _DOMAIN
 
 
@@ -57,7 +57,7 @@ def peer_name(tls: ssl.SSLObject | ssl.SSLSocket) -> str:
 
 
 class MemberIdentity:
-    """What a member shows others, and asks of them: TLS 1.3, and a certificate on both sides.
+    """The TLS contexts of a node: TLS 1.3, and a certificate on both sides.
 
     Args:
         clock: says from when to when the certificate is valid.

@@ -50,7 +50,7 @@ _logger = logging.getLogger(__name__)
 
 
 class _RefusedError(Exception):
-    """Who connects isn't let in."""
+    """The client isn't let in."""
 
     def __init__(self, refusal: Refusal, why: str) -> None:
         super().__init__(why)

@@ -63,7 +63,7 @@ class RefusedConnections:
 
 
 def explain_certificate(error: ssl.SSLCertVerificationError) -> str:
-    """What is wrong where the other side's certificate doesn't fit."""
+    """The reason why the other side's certificate doesn't fit."""
     if error.verify_code == _OTHER_NAME:
         return "another node has this address: correct cluster.peers"
     if error.verify_code in {_NOT_YET_VALID, _EXPIRED}:

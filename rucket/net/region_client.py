@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 
 CONNECT_S: Final = 5.0
 ANSWER_S: Final = 60.0
-"""What is told has to be made durable; a large piece takes longer to get there."""
+"""Changes have to be made durable before the answer; a large piece takes longer to get there."""
 
 _PIECE_SIZE_BYTES: Final = 512 * 1024
 _OWN: Final = frozenset(
@@ -143,7 +143,7 @@ class RegionClient(OtherRegion):
         return self._first_answer(forward)
 
     def _first_answer(self, ask: Callable[[HttpClient], T]) -> T:
-        """What the first node says that answers."""
+        """The answer of the first node that gives one."""
         reasons = []
         for place in (*range(self._first, len(self._nodes)), *range(self._first)):
             if self._ended.is_set():

@@ -56,7 +56,7 @@ _LOOKS_PER_TIMEOUT = 10
 
 
 class _Question(msgspec.Struct, eq=False):
-    """What waits for an answer.
+    """A request that waits for its answer.
 
     Attributes:
         message: what is sent the first time.
@@ -71,7 +71,7 @@ class _Question(msgspec.Struct, eq=False):
     look_count: int = 0
 
     def message_again(self, position: int) -> bytes:
-        """What is sent over a new connection, now that this position is known."""
+        """The message for a new connection, now that this position is known."""
         if self.first_sent_at is None:
             self.first_sent_at = position
             return self.message

@@ -31,7 +31,7 @@ _PASSING: Final = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class CollectorAnswer:
-    """What a collector says to spans.
+    """A collector's answer to spans.
 
     Attributes:
         refused_count: how many it doesn't take, for good.

@@ -1,1 +1,1 @@
-"""What a running server tells: logs, metrics and traces."""
+"""Observability of a running server: logs, metrics and traces."""

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 @enum.unique
 class DeviceState(enum.StrEnum):
-    """What can be done with a device."""
+    """The state of a device."""
 
     OK = "ok"
     FAILED = "failed"
@@ -97,7 +97,7 @@ class DrainMetrics:
         )
 
     def of_device(self, device_number: int) -> DeviceDrainMetrics:
-        """Those of a device; all are there from the start."""
+        """The metrics of a device; all are there from the start."""
         return DeviceDrainMetrics(self, str(device_number))
 
 
@@ -120,7 +120,7 @@ class DeviceDrainMetrics:
 
 
 class PackedMetrics:
-    """What the compactor sees of packed blobs; measured by the maintenance process."""
+    """Packed blobs, as the compactor sees them; measured by the maintenance process."""
 
     def __init__(self) -> None:
         self.segments = gauge(
@@ -151,7 +151,7 @@ class PackedMetrics:
         )
 
     def of_device(self, device_number: int) -> DevicePackedMetrics:
-        """Those of a device; all are there from the start."""
+        """The metrics of a device; all are there from the start."""
         return DevicePackedMetrics(self, str(device_number))
 
 
@@ -178,7 +178,7 @@ class DevicePackedMetrics:
 
 
 class UnsyncedMetrics:
-    """What gateways have answered and not synced yet, where `storage.sync.data` lets them."""
+    """Writes that are answered and not synced yet, where `storage.sync.data` allows that."""
 
     def __init__(self) -> None:
         self.blobs = gauge(
@@ -193,7 +193,7 @@ class UnsyncedMetrics:
         )
 
     def of_device(self, device_number: int) -> DeviceUnsyncedMetrics:
-        """Those of a device; both are there from the start."""
+        """The metrics of a device; both are there from the start."""
         return DeviceUnsyncedMetrics(self, str(device_number))
 
 

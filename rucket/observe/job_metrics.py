@@ -1,4 +1,4 @@
-"""What background jobs do; measured by the maintenance process."""
+"""Metrics of background jobs; measured by the maintenance process."""
 
 from __future__ import annotations
 

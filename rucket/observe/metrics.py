@@ -180,7 +180,7 @@ class WalMetrics:
 
 
 class TraceMetrics:
-    """What becomes of the spans of a process's traces."""
+    """The fate of the spans of a process's traces."""
 
     def __init__(self) -> None:
         self._spans_total = counter(
@@ -198,7 +198,7 @@ class TraceMetrics:
 
 @dataclass(frozen=True, slots=True)
 class StoredCounts:
-    """What a store holds.
+    """The totals of a store.
 
     Attributes:
         object_count: versions that can be read.
@@ -212,7 +212,7 @@ class StoredCounts:
 
 
 class StoredMetrics(Collector):
-    """What is stored, asked when the metrics are read.
+    """The totals of stored data, asked for when the metrics are read.
 
     Args:
         count: gives the counts; called on the metrics server's thread, and cheap.

@@ -7,7 +7,7 @@ from typing import Final
 from rucket.observe.metric_factory import counter, gauge
 
 LOCAL: Final = "local"
-"""What metrics call this server, as a target."""
+"""The label of this server, as a target."""
 
 _STATES: Final = ("following", "filling", "waiting", "unreachable", "refused")
 
@@ -103,7 +103,7 @@ class ReplicationMetrics:
         )
 
     def of_target(self, name: str) -> TargetMetrics:
-        """Those of a target; without a name, it is this server."""
+        """The metrics of a target; without a name, it is this server."""
         return TargetMetrics(self, name or LOCAL)
 
 

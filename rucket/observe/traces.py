@@ -51,7 +51,7 @@ class TraceParent(NamedTuple):
 
 
 def read_trace_parent(text: str) -> TraceParent | None:
-    """What a ``traceparent`` says; None where it can't be understood, as if there were none."""
+    """The fields of a ``traceparent``; None where it can't be understood, as if there were none."""
     found = _PARENT.fullmatch(text)
     if found is None:
         return None
@@ -63,7 +63,7 @@ def read_trace_parent(text: str) -> TraceParent | None:
 
 @enum.unique
 class SpanKind(enum.IntEnum):
-    """Who waits for whom, by OTLP's numbers."""
+    """The side of a call that a span is on, by OTLP's numbers."""
 
     SERVER = 2
     """It answers another program."""
@@ -251,7 +251,7 @@ class Tracer:
 
 
 class BackgroundWork(Span):
-    """What no request has asked for: each call in it may begin a trace."""
+    """Work outside of requests: each call in it may begin a trace."""
 
     def __init__(self, tracer: Tracer) -> None:
         self._tracer = tracer

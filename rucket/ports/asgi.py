@@ -1,4 +1,4 @@
-"""What an HTTP server and an application say to each other: ASGI, as far as it is used here.
+"""Messages between an HTTP server and an application: ASGI, as far as it is used here.
 
 Eight things are as ASGI leaves them open, or more than it has:
 

@@ -19,7 +19,7 @@ class BackupTarget(Protocol):
     """
 
     def lock(self) -> AbstractContextManager[None]:
-        """Nobody else changes backups there meanwhile.
+        """A lock against other processes that change backups there.
 
         Raises:
             BackupTargetError: somebody does.

@@ -16,14 +16,14 @@ class BlobWriter(Protocol):
 
     @property
     def blob_id(self) -> BlobId | None:
-        """What the blob will be called; None while that isn't known, before its first byte at the
-        latest. Doesn't block.
+        """The blob's id; None while that isn't known, before its first byte at the latest. Doesn't
+        block.
         """
         ...
 
     def reserve(self) -> BlobId:
-        """What the blob will be called, which is decided now if it wasn't: so that others can have
-        its bytes while they are written here.
+        """The blob's id, which is decided now if it wasn't: so that other nodes can have its bytes
+        while they are written here.
         """
         ...
 

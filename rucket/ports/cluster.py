@@ -67,7 +67,7 @@ class ClusterView(msgspec.Struct, frozen=True):
 
 
 class NodeWork(msgspec.Struct, frozen=True, array_like=True):
-    """What a node has to do until all it keeps is where it should be.
+    """The backlog of a node, until all its replicas are in their place.
 
     Attributes:
         missing_blobs, missing_bytes: that it lacks, as far as it knows. The node that leads counts
@@ -85,7 +85,7 @@ class NodeWork(msgspec.Struct, frozen=True, array_like=True):
 
 @enum.unique
 class HolderState(enum.StrEnum):
-    """What a node has of a blob."""
+    """The state of a blob's replica on a node."""
 
     PRESENT = "present"
     """The copy or fragment that it should have."""
@@ -127,7 +127,7 @@ class LocatedBlob(msgspec.Struct, frozen=True):
 
 
 class RepairBacklog(Protocol):
-    """What all nodes have to do."""
+    """The backlog of all nodes."""
 
     def work(self) -> dict[str, NodeWork]:
         """By name. What a node lacks that doesn't answer, others have counted; it isn't there

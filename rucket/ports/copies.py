@@ -155,7 +155,7 @@ class Member(Protocol):
         ...
 
     def work(self) -> NodeWork:
-        """What it has to do until all it keeps is where it should be.
+        """Its backlog, until all its replicas are in their place.
 
         Raises:
             DeviceUnavailableError: it doesn't answer.

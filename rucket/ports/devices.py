@@ -46,7 +46,7 @@ class LostObject:
 
 @dataclass(frozen=True, slots=True)
 class Losses:
-    """What was found in some of the rows.
+    """The losses that were found in some of the rows.
 
     Attributes:
         next: where to go on; empty at the end.

@@ -21,7 +21,7 @@ class UnspeakableError(Exception):
 
 
 class PeerRequest(msgspec.Struct, frozen=True):
-    """What is asked.
+    """A request.
 
     Attributes:
         target: path and query, encoded.
@@ -35,7 +35,7 @@ class PeerRequest(msgspec.Struct, frozen=True):
 
 
 class PeerAnswer(msgspec.Struct, frozen=True):
-    """What is answered.
+    """An answer.
 
     Attributes:
         headers: lower-case names.

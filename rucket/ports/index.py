@@ -132,8 +132,8 @@ class IndexReader(Protocol):
     """Read access, from any process of the node."""
 
     def read(self, find: Callable[[Snapshot], T]) -> T:
-        """What `find` finds in a snapshot that is no older than the call. For a few rows by their
-        keys, which may be at hand; `find` has no effects, and may be called twice.
+        """The result of `find` in a snapshot that is no older than the call. For a few rows by
+        their keys, which may be at hand; `find` has no effects, and may be called twice.
         """
         with self.snapshot() as snapshot:
             return find(snapshot)
@@ -153,7 +153,7 @@ class PatientReader(Protocol):
         ...
 
     def read(self, find: Callable[[ReadSnapshot], T]) -> T:
-        """What `find` finds in a new snapshot. In any thread; blocks."""
+        """The result of `find` in a new snapshot. In any thread; blocks."""
         ...
 
 

@@ -8,7 +8,7 @@ from typing import Protocol
 
 @dataclass(frozen=True, slots=True)
 class FoundMembers:
-    """What one look has shown.
+    """The result of one search.
 
     Attributes:
         members: where each member is reached, by name: host, an address, and port.
@@ -23,7 +23,7 @@ class MemberFinder(Protocol):
     """Looks where members are announced."""
 
     def find(self) -> FoundMembers:
-        """Who is announced now. Blocks, for a bounded time; whatever goes wrong is in `troubles`.
-        The same is found by all who look at the same time.
+        """The nodes that are announced now. Blocks, for a bounded time; failures are in `troubles`.
+        All nodes that search at the same time find the same.
         """
         ...

@@ -36,7 +36,7 @@ class ForwardedRequest(msgspec.Struct, frozen=True):
 
 
 class ForwardedAnswer(Protocol):
-    """What another region answers to it."""
+    """The answer of another region to a forwarded request."""
 
     @property
     def status(self) -> int:
@@ -45,7 +45,7 @@ class ForwardedAnswer(Protocol):
 
     @property
     def headers(self) -> Sequence[tuple[str, str]]:
-        """Those of S3."""
+        """The headers of S3."""
         ...
 
     def read(self) -> bytes:
@@ -66,11 +66,11 @@ class OtherRegion(Protocol):
 
     @property
     def name(self) -> str:
-        """What it is called."""
+        """The region's name."""
         ...
 
     def greet(self, own_name: str) -> Greeting:
-        """Who is there, and what it has heard of the region that asks."""
+        """The identity of the other region, and its position in the log of the region that asks."""
         ...
 
     def tell(self, batch: Batch) -> Answer:

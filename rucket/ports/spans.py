@@ -26,7 +26,7 @@ class Span(Protocol):
 
     @property
     def headers(self) -> Mapping[str, str]:
-        """What tells another server that its work belongs below this span."""
+        """The headers that tell another server that its work belongs below this span."""
         ...
 
     def begin(self, name: str, attributes: Mapping[str, Attribute]) -> Span:
@@ -69,7 +69,7 @@ class _NoSpan(Span):
 
     @override
     def end(self, error: str = "") -> None:
-        """Nobody is told."""
+        """Records nothing."""
 
 
 class _SharedSpan(Span):
@@ -98,7 +98,7 @@ class _SharedSpan(Span):
 NO_SPAN: Final[Span] = _NoSpan()
 
 CURRENT_SPAN: Final[ContextVar[Span]] = ContextVar("span", default=NO_SPAN)
-"""What is being worked on. Tasks have that of the task that spawned them."""
+"""The span of the present work. Tasks have that of the task that spawned them."""
 
 
 def begin_span(name: str, **attributes: Attribute) -> Span:
@@ -107,7 +107,7 @@ def begin_span(name: str, **attributes: Attribute) -> Span:
 
 
 def shared_span(spans: Iterable[Span]) -> Span:
-    """What stands for all of them, for work that is done for all at once."""
+    """One span for all of them, for work that is done for all at once."""
     traced = [span for span in spans if span is not NO_SPAN]
     if not traced:
         return NO_SPAN

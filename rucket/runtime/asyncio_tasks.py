@@ -116,7 +116,7 @@ class AsyncioTasks:
         return result
 
     def _threads_of(self, device: int) -> WorkerThreads:
-        """Those of a device that answers."""
+        """The threads of a device that answers."""
         threads = self._devices.get(device)
         if threads is None:
             threads = self._devices[device] = WorkerThreads(self._loop, self._thread_count)

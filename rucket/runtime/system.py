@@ -1,4 +1,4 @@
-"""What the operating system knows: the time, randomness, and whether a thread waits for disks."""
+"""Ports on the operating system: the time, randomness, and whether a thread waits for disks."""
 
 from __future__ import annotations
 

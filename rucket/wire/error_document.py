@@ -125,7 +125,7 @@ _MESSAGES: dict[int, dict[type[errors.S3Error], str]] = {
         errors.NoSuchEntity: "There is no such entity.",
         errors.NoSuchKey: "The specified key does not exist.",
         errors.NoSuchLifecycleConfiguration: "The lifecycle configuration does not exist",
-        errors.NoSuchNode: "The region has no such node.",
+        errors.NoSuchNode: "The cluster has no such node.",
         errors.NoSuchObjectLockConfiguration: (
             "The specified object does not have a ObjectLock configuration"
         ),
@@ -173,7 +173,7 @@ _MESSAGES: dict[int, dict[type[errors.S3Error], str]] = {
         errors.EntityAlreadyExists: "There is such an entity already.",
         errors.InvalidBucketState: "The request is not valid with the current state of the bucket.",
         errors.LimitExceeded: "There can't be more of them.",
-        errors.RegionNeedsNode: "The region can't do without this node.",
+        errors.RegionNeedsNode: "The cluster can't do without this node.",
         errors.RestoreAlreadyInProgress: "Object restore is already in progress",
         errors.UserAlreadyExists: (
             "The name, canonical id, e-mail or access key belongs to another user."

@@ -35,7 +35,7 @@ PROMISE_S: Final = 0.3
 
 
 class Leases:
-    """What a voter has promised, and what a leader must not count yet."""
+    """The promises of a voter, and the confirmations that a leader must not count yet."""
 
     def __init__(self, clock_s: Callable[[], float]) -> None:
         self._clock_s = clock_s
@@ -97,7 +97,7 @@ class Leases:
         return False
 
     def countable(self) -> list[tuple[str, int]]:
-        """What nodes have confirmed before, and may be counted by now."""
+        """Earlier confirmations of nodes that may be counted by now."""
         if not self._uncounted:
             return []
         index_max = self._index_max()

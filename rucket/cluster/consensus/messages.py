@@ -280,7 +280,7 @@ Message = (
 )
 
 Pledge = AppendEntries | Appended | RequestVote | Vote
-"""What a node may say once only: it answers for what its journal has, and has to remember it."""
+"""A message that binds its sender: it answers for its journal, and has to remember it."""
 
 Envelope = tuple[int, Message]
 """The sender's term, and what it says."""
@@ -295,7 +295,7 @@ def encode_envelope(envelope: Envelope) -> bytes:
 
 
 def decode_envelopes(messages: Sequence[bytes]) -> list[Envelope]:
-    """What `encode_envelope` encoded.
+    """The inverse of `encode_envelope`.
 
     Raises:
         ConnectionLostError: one is something else.

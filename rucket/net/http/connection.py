@@ -59,7 +59,7 @@ _logger = logging.getLogger(__name__)
 
 
 class ConnectionOwner(Protocol):
-    """What connections have in common, and who has to hear of them."""
+    """The server of connections: it has their common parts, and hears of their begin and end."""
 
     application: Application
     render_refusal: Callable[[RefusedHeadError], tuple[HeaderPairs, bytes]]

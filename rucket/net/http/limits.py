@@ -1,4 +1,4 @@
-"""What clients may ask of the HTTP server."""
+"""The limits of the HTTP server."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class HttpLimits:
-    """What clients may ask of the server.
+    """The limits of the server.
 
     Attributes:
         connection_count_max: those that come on top are told so with their next request.

@@ -23,7 +23,7 @@ class MalformedBodyError(Exception):
 
 
 class BufferRoom(Protocol):
-    """What knows how much room there is for large buffers."""
+    """The memory budget of large buffers."""
 
     def acquire(self, size_bytes: int) -> bool:
         """Whether there may be another one; then `release` has to follow."""
@@ -35,7 +35,7 @@ class BufferRoom(Protocol):
 
 
 class IncomingBody(Protocol):
-    """What a connection knows of a body."""
+    """A body, as a connection sees it."""
 
     __slots__ = ()
 
@@ -60,7 +60,7 @@ class IncomingBody(Protocol):
         ...
 
     def take(self) -> bytes | bytearray:
-        """What has come in since; the caller's from now on."""
+        """The bytes that have come in since; the caller's from now on."""
         ...
 
     def feed(self, data: bytearray) -> None:

@@ -28,7 +28,7 @@ class RefusedHeadError(Exception):
 
 
 class RequestHead(msgspec.Struct, frozen=True):
-    """What the head of a request says. A Struct, because one is made for every request.
+    """The parsed head of a request. A Struct, because one is made for every request.
 
     Attributes:
         target: path and query, as they came.
@@ -103,7 +103,7 @@ class _HeadReader:
         self._keeps_alive = self.parser.should_keep_alive()
 
     def head(self) -> RequestHead:
-        """What was found."""
+        """The parsed head."""
         version = self._http_version
         if version not in _VERSIONS:
             raise RefusedHeadError(

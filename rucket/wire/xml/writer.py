@@ -417,7 +417,7 @@ def _checksum(checksum: Checksum | None, *, with_type: bool) -> str:
 
 
 def _users_of(upload: MultipartUpload, owners: Owners) -> str:
-    """Who began an upload, whose the object will be, and its storage class."""
+    """The initiator of an upload, the owner of its object, and its storage class."""
     return (
         f"{_owner('Initiator', upload.initiator_id, owners)}"
         f"{_owner('Owner', upload.template.owner_id, owners)}"

@@ -4,7 +4,7 @@
 
     gateway       `connect_cluster` ──> `ReplicatedBlobs` over the own blobs, for all requests
                   `serve_copies`   ──> the own blobs, for the other nodes
-    maintenance   `connect_cluster` ──> `ReplicatedBlobs`, `floor_of_all`, `build_copy_keeping`
+    maintenance   `connect_cluster` ──> `ReplicatedBlobs`, `floor_of_all`, `build_replica_repair`
 """
 
 from __future__ import annotations
@@ -190,7 +190,7 @@ class ReplicaParts:
     metrics: RepairMetrics
 
 
-def build_copy_keeping(
+def build_replica_repair(
     settings: Settings,
     own: CopyStore,
     members: Members,

@@ -27,7 +27,7 @@ from rucket.daemon.build import (
 from rucket.daemon.checkpoints import build_checkpoints
 from rucket.daemon.cluster_backup import clear_scratch
 from rucket.daemon.cluster_nodes import describe_itself, follow_nodes
-from rucket.daemon.copies import build_absent_count, build_copy_keeping, room_of
+from rucket.daemon.copies import build_absent_count, build_replica_repair, room_of
 from rucket.daemon.current_index import CurrentIndex
 from rucket.daemon.devices import DeviceWatch
 from rucket.daemon.garbage_gate import GarbageGate
@@ -103,7 +103,7 @@ async def main(
     current_index = CurrentIndex(gateway)
     own, copies = parts.devices.blobs, None
     if cluster is not None:
-        copies = build_copy_keeping(
+        copies = build_replica_repair(
             settings, own, cluster.members, parts.tasks, throttle, current_index, resources
         )
 

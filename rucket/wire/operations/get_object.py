@@ -27,19 +27,19 @@ async def get_object(request: S3Request, gateway: Gateway) -> S3Response:
     access, version = reading_access(request, "s3:GetObject"), requested_version(request)
 
     bucket: BucketInfo | None = None
-    prospects: list[tuple[str, str]] = []
+    pending_actions: list[tuple[str, str]] = []
 
     def find(snapshot: Snapshot) -> tuple[ObjectMetadata, Content]:
-        nonlocal bucket, prospects
+        nonlocal bucket, pending_actions
         bucket = existing_bucket(snapshot, request.bucket or "")
         found = accessible_object(snapshot, access, bucket, version)
-        prospects = pending_action_headers(snapshot, request, gateway, bucket, found[0])
+        pending_actions = pending_action_headers(snapshot, request, gateway, bucket, found[0])
         return found
 
     encryption = encryption_of_read(request, gateway)
     opened = await open_object(gateway, find, selection, encryption)
     response = selection.respond(opened.metadata, opened.span, bucket)
-    response.headers += prospects
+    response.headers += pending_actions
     if isinstance(opened.body, ContentStream):
         assert opened.span is not None, "there is no stream of nothing"
         response.headers.append(("content-length", str(opened.span.size_bytes)))
@@ -54,19 +54,19 @@ async def head_object(request: S3Request, gateway: Gateway) -> S3Response:
     access, version = reading_access(request, "s3:GetObject"), requested_version(request)
 
     bucket: BucketInfo | None = None
-    prospects: list[tuple[str, str]] = []
+    pending_actions: list[tuple[str, str]] = []
 
     def find(snapshot: Snapshot) -> ObjectMetadata:
-        nonlocal bucket, prospects
+        nonlocal bucket, pending_actions
         bucket = existing_bucket(snapshot, request.bucket or "")
         metadata = accessible_metadata(snapshot, access, bucket, version)
-        prospects = pending_action_headers(snapshot, request, gateway, bucket, metadata)
+        pending_actions = pending_action_headers(snapshot, request, gateway, bucket, metadata)
         return metadata
 
     metadata = gateway.index.read(find)
     span = selection(metadata)
     response = selection.respond(metadata, span, bucket)
-    response.headers += prospects
+    response.headers += pending_actions
     if span is not None:
         response.headers.append(("content-length", str(span.size_bytes)))
     return response

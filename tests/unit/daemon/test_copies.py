@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from rucket.cluster.replicated_blobs import ReplicatedBlobs
 from rucket.daemon.build import build_leases, build_node
-from rucket.daemon.copies import build_copy_keeping, connect_cluster, serve_copies
+from rucket.daemon.copies import build_replica_repair, connect_cluster, serve_copies
 from rucket.daemon.data_directory import DataDirectory
 from rucket.daemon.devices import open_node_devices, prepare_node_devices
 from rucket.daemon.job_resources import JobResources
@@ -76,7 +76,7 @@ def test_members_keep_and_answer_each_other(tmp_path: Path) -> None:
         tasks = AsyncioTasks(1)
         throttle = Throttle(SystemClock(), SystemThreads(), 0)
         resources = JobResources(here.storage.directory)
-        keeping = build_copy_keeping(here, own, members, tasks, throttle, lambda: True, resources)
+        keeping = build_replica_repair(here, own, members, tasks, throttle, lambda: True, resources)
 
         blob_id = await tasks.run_blocking(write, blobs, b"data")
         assert read(others, blob_id) == b"data"

@@ -16,8 +16,10 @@ import ctypes
 import functools
 import gc
 import importlib
+import inspect
 import json
 import os
+import pkgutil
 import signal
 import socket
 import subprocess
@@ -38,12 +40,17 @@ MODULES = ("serve", "admin", "cluster", "geo", "verify", "backup", "restore")
 
 
 def run_rucket(
-    *arguments: str, environment: Mapping[str, str] | None = None
+    *arguments: str, environment: Mapping[str, str] | None = None, cwd: Path | None = None
 ) -> subprocess.CompletedProcess[str]:
     """Runs a command to its end; `environment` is added to the test's own."""
     with tempfile.TemporaryFile() as output, tempfile.TemporaryFile() as errors:
-        process = ForkedRucket(arguments, output.fileno(), errors.fileno(), environment=environment)
-        code = process.wait()
+        process = ForkedRucket(
+            arguments, output.fileno(), errors.fileno(), cwd=cwd, environment=environment
+        )
+        try:
+            code = process.wait()
+        finally:
+            process.kill()  # a test that has timed out leaves no server behind
         texts = []
         for file in (output, errors):
             file.seek(0)
@@ -52,7 +59,11 @@ def run_rucket(
 
 
 class ForkedRucket:
-    """`rucket` with `arguments`; standard output and errors go to those descriptors."""
+    """`rucket` with `arguments`; standard output and errors go to those descriptors.
+
+    `timers` replaces durations that are no settings, so that a test needn't wait for them: a
+    constant (``module.NAME``), or the default of a parameter (``module.Class.method.name``).
+    """
 
     def __init__(
         self,
@@ -62,11 +73,13 @@ class ForkedRucket:
         *,
         cwd: Path | None = None,
         environment: Mapping[str, str] | None = None,
+        timers: Mapping[str, float] | None = None,
     ) -> None:
         order = {
             "arguments": arguments,
             "environment": {**os.environ, **(environment or {})},
             "cwd": str(cwd or Path.cwd()),
+            "timers": dict(timers or {}),
         }
         self.pid = _fork_server().fork(order, [output, errors])
         self.returncode: int | None = None
@@ -172,11 +185,32 @@ def _fork_as_ordered(requests: socket.socket) -> bool:
             os.close(descriptor)
 
 
-def _prepare(arguments: list[str], environment: dict[str, str], cwd: str) -> None:
+def _prepare(
+    arguments: list[str], environment: dict[str, str], cwd: str, timers: dict[str, float]
+) -> None:
     os.environ.clear()
     os.environ.update(environment)
     os.chdir(cwd)
     sys.argv = ["rucket", *arguments]
+    for path, duration in timers.items():
+        _set_timer(path, duration)
+
+
+def _set_timer(path: str, duration: float) -> None:
+    """Fails on a name that doesn't exist, or a renamed timer would go unnoticed."""
+    owner_path, _, name = path.rpartition(".")
+    owner = pkgutil.resolve_name(owner_path)
+    if inspect.ismodule(owner):
+        assert hasattr(owner, name), f"there is no constant {path}"
+        setattr(owner, name, duration)
+        return
+    defaults = {
+        each.name: each.default
+        for each in inspect.signature(owner).parameters.values()
+        if each.default is not each.empty and each.kind is not each.KEYWORD_ONLY
+    }
+    assert name in defaults, f"there is no default of {path}"
+    owner.__defaults__ = tuple({**defaults, name: duration}.values())
 
 
 def _serve(descriptor: int) -> None:

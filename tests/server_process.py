@@ -63,8 +63,9 @@ class RucketProcess:
 
     `config` is merged over the defaults below, section by section; a list replaces a list. Users
     ALICE and BOB exist unless `config` says otherwise. `arguments` go to `rucket serve` as they
-    are, `environment` is added to the test's own. `command` runs `rucket`. Without these two the
-    server is forked from a process that has loaded its modules (`tests.forked_rucket`).
+    are, `environment` is added to the test's own. `command` runs `rucket`. Without a `command`,
+    and with only settings in `environment`, the server is forked from a process that has loaded its
+    modules (`tests.forked_rucket`); only then may it have `timers`, as `ForkedRucket` takes them.
     """
 
     def __init__(
@@ -83,6 +84,7 @@ class RucketProcess:
         self.command = None if command is None else tuple(command)
         self.arguments = tuple(arguments)
         self.environment = dict(environment or {})
+        self.timers: dict[str, float] = {}
         self.config = _merged(_default_config(directory), config or {})
         self._process: subprocess.Popen[bytes] | ForkedRucket | None = None
         self._family: list[psutil.Process] = []
@@ -163,10 +165,19 @@ class RucketProcess:
         self.config_path.write_text(to_toml(self.config), encoding="utf-8")
         arguments = ["serve", "-c", str(self.config_path), *self.arguments]
         with self.log_path.open("ab") as log:
-            if self.command is None and not self.environment:
+            are_settings = all(name.startswith("RUCKET__") for name in self.environment)
+            if self.command is None and are_settings:
                 output = log.fileno()
-                self._process = ForkedRucket(arguments, output, output, cwd=self.directory)
+                self._process = ForkedRucket(
+                    arguments,
+                    output,
+                    output,
+                    cwd=self.directory,
+                    environment=self.environment,
+                    timers=self.timers,
+                )
                 return
+            assert not self.timers, "only a forked server has other timers"
             self._process = subprocess.Popen(
                 [*(self.command or rucket_command()), *arguments],
                 stdin=subprocess.DEVNULL,
@@ -232,6 +243,17 @@ class RucketProcess:
         """Ids of the children with that role: `node`, `gateway` or `maintenance`."""
         name = f"rucket-{role}"[:PROCESS_NAME_LENGTH_MAX]
         return [process.pid for process in self.processes() if _name(process).startswith(name)]
+
+    def wait_for_pids(self, role: str, timeout_s: float = READY_TIMEOUT_S) -> list[int]:
+        """`pids` as soon as there is one: a killed process is started again after a pause.
+
+        Raises:
+            ServerProcessError: There is none within `timeout_s`.
+        """
+        for _ in _attempts(timeout_s):
+            if found := self.pids(role):
+                return found
+        raise ServerProcessError(f"no {role} process within {timeout_s} s{self._tail()}")
 
     def pss_bytes(self) -> int:
         """Proportional memory of the whole server: shared pages count once."""

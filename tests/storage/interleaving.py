@@ -29,8 +29,12 @@ class Strand:
 
     def __init__(self, work: Callable[[], object]) -> None:
         self._work = work
-        self._may_run = threading.Semaphore(0)
-        self._has_stopped = threading.Semaphore(0)
+        # Two threads take strict turns, so plain locks do, at a fraction of a semaphore's cost.
+        self._may_run, self._has_stopped = threading.Lock(), threading.Lock()
+        self._may_run.acquire()
+        self._has_stopped.acquire()
+        self._turns_left = 0
+        self.turn_count = 0
         self.result: object = None
         self.error: BaseException | None = None
         self.is_done = False
@@ -43,16 +47,23 @@ class Strand:
             self.result = self._work()
         except BaseException as error:  # noqa: BLE001 - raised again where the work is awaited
             self.error = error
+        self.turn_count += 1
         self.is_done = True
         self._has_stopped.release()
 
-    def go_on(self) -> None:
-        """Runs up to the next operation, or to the end."""
+    def go_on(self, turn_count: int = 1) -> None:
+        """Runs so many turns, each up to the next operation, or to the end."""
+        assert turn_count > 0
+        self._turns_left = turn_count
         self._may_run.release()
         self._has_stopped.acquire()
 
     def stop(self) -> None:
-        """Lets others run."""
+        """Ends a turn, and lets others run if it was the last one."""
+        self.turn_count += 1
+        self._turns_left -= 1
+        if self._turns_left:
+            return
         self._has_stopped.release()
         self._may_run.acquire()
 

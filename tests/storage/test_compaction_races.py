@@ -54,15 +54,16 @@ class _Work:
     def __init__(self, process: Process, work: Callable[[], object]) -> None:
         self._process = process
         self._strand = Strand(work)
-        self.operation_count = 0
+
+    @property
+    def operation_count(self) -> int:
+        """How many have been carried out."""
+        return self._strand.turn_count
 
     def go_on(self, count: int = _TO_THE_END) -> None:
         """Carries out so many more operations, or all there are."""
-        for _ in range(count):
-            if self._strand.is_done:
-                break
-            self._process.scheduler.run_work(self._process, self._strand.go_on)
-            self.operation_count += 1
+        if count and not self._strand.is_done:
+            self._process.scheduler.run_work(self._process, lambda: self._strand.go_on(count))
         error = self._strand.error
         if error is not None and not (isinstance(error, ProcessKilled) and not self._process.alive):
             raise error

@@ -55,8 +55,8 @@ class Plan:
 
     Attributes:
         kills: whether ``kill -9`` and refused syncs are tried too, each with a cut that follows.
-        second_cut_rate, second_cut_rate_after_kill: of how many states the recovery, and what
-            follows it, is cut as well.
+        second_cut_rate, second_cut_rate_after_kill, second_cut_rate_after_refusal: of how many
+            states the recovery, and what follows it, is cut as well.
         second_cut: how many states of each second cut are tried.
         second_moment_rate: at how many moments of a life the second cut comes; the last always is
             one.
@@ -66,6 +66,7 @@ class Plan:
     kills: bool = True
     second_cut_rate: float = 0.0
     second_cut_rate_after_kill: float = 1.0
+    second_cut_rate_after_refusal: float = 1.0
     second_cut: Thoroughness = _SECOND_CUT
     second_moment_rate: float = 1.0
 
@@ -80,11 +81,12 @@ def default_plan(workload: Workload) -> Plan:
     is_cut_twice = workload.name in CUT_TWICE
     if not workload.has_few_sectors:
         # Each of their recoveries compacts, so that a second cut means hundreds of states. All
-        # moments are cut, and one of their recoveries in a hundred; the long run cuts all again.
+        # moments are cut, and a sample of their recoveries; the long run cuts all again.
         return Plan(
             Thoroughness(single_sectors=False, mixture_count=1, every_commit=False),
             second_cut_rate=0.001,
             second_cut_rate_after_kill=0.01,
+            second_cut_rate_after_refusal=0.15,
             second_moment_rate=_SECOND_MOMENT_RATE,
         )
     return Plan(
@@ -162,8 +164,9 @@ class Search:
         yield after_kill(moment.image), is_cut_again
         is_sync = _SYNC_OF_FILE.match(moment.what)
         if is_sync:
+            is_cut_again = source.random() < self.plan.second_cut_rate_after_refusal
             for survivor in after_failed_sync(moment.image, int(is_sync[1])):
-                yield survivor, True
+                yield survivor, is_cut_again
 
     def _try(
         self, name: str, survivor: Survivor, claims: Claims, if_cut_again: Claims | None

@@ -47,6 +47,8 @@ SHOWS_IN = {
     "rucket.store.blobs.packed": "put packed",
     "rucket.store.checkpoints": "index checkpoints",
     "rucket.store.small_documents": "compaction",
+    "rucket.store.wal.segment_files.SegmentFiles.remove": "flush",
+    "rucket.store.wal.segment_files.SegmentFiles.resume": "flush",
     "rucket.store.wal": "first start",
 }
 """The workload to look at first, by where the sync is; the others follow."""
@@ -115,10 +117,14 @@ def test_every_sync_is_reached() -> None:
         call()
 
     wiring = Wiring(disk=lambda disk: SyncWatcher(disk, watch))
+    recordings = []
     for name in ("put blob", "flush", "rotation", "index checkpoints", "compaction"):
         workload = WORKLOADS[name]
         recording = workload.record(wiring)
         if name in OF_THE_LOG:
+            recordings.append((workload, recording))
+    for workload, recording in recordings:  # recoveries take long: as many as it takes
+        if not reached >= set(SITES):
             Search(wiring, workload.layout, QUICK_PLAN).go_through(recording)
 
     assert reached >= set(SITES)

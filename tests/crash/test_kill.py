@@ -66,7 +66,7 @@ def _work_and_kill(
         server.kill()
         server.start()
     else:
-        os.kill(random.Random(seconds).choice(server.pids(role)), signal.SIGKILL)
+        os.kill(random.Random(seconds).choice(server.wait_for_pids(role)), signal.SIGKILL)
         time.sleep(seconds)
     for writer in writers:
         writer.stop()

@@ -7,7 +7,7 @@ from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
 from rucket.state.cluster_version import NEWEST
-from tests.functional.test_cluster import PATIENCE_S, Cluster, await_that
+from tests.functional.test_cluster import PATIENCE_S, QUICK_REBALANCING, Cluster, await_that
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -18,7 +18,7 @@ OUT_AFTER_S = 2.0
 
 def test_what_a_server_had_is_made_elsewhere_until_it_is_back(tmp_path: Path) -> None:
     """Announced maintenance holds that off, and it is missing; then any two others may be lost."""
-    cluster = Cluster(tmp_path, names=NAMES)
+    cluster = Cluster(tmp_path, names=NAMES, timers=QUICK_REBALANCING)
     for server in cluster.servers.values():
         server.config["cluster"] = {
             **server.config["cluster"],
@@ -41,13 +41,18 @@ def test_what_a_server_had_is_made_elsewhere_until_it_is_back(tmp_path: Path) ->
         client.create_bucket(Bucket="kept")
         for key, body in bodies.items():
             client.put_object(Bucket="kept", Key=key, Body=body)
+        for key in bodies:
+            cluster.await_stored("one", "kept", key)
 
         # A new cluster agrees on its version once all nodes have said what they know.
         await_that(lambda: cluster.view("two")["cluster_version"] == NEWEST, "maintenance is known")
         until_ms = cluster.ask("two", "maintenance", "four", "--for", "2h")["maintenance_until_ms"]
         cluster.servers["four"].kill()
         await_that(lambda: (missing()["four"] or 0) >= len(bodies) / 2, "it is missed")
-        assert sorted(states("a key/1")) == [*["present"] * 3, "unreachable"]
+        await_that(
+            lambda: sorted(states("a key/1")) == [*["present"] * 3, "unreachable"],
+            "its fragment alone is out of reach",
+        )
         view = cluster.view("one")
         assert (view["out"], view["maintenance"]) == ([], {"four": until_ms})
 

@@ -14,6 +14,7 @@ import boto3
 from botocore.config import Config
 
 from tests.forked_rucket import run_rucket
+from tests.functional.test_cluster import await_that
 from tests.server_process import ALICE, RucketProcess, rucket_command
 from tests.toml_text import Toml, to_toml
 
@@ -90,10 +91,10 @@ def test_a_backup_of_a_running_server_is_whole(tmp_path: Path) -> None:
             assert run_rucket("verify", "-d", str(target)).returncode == 0
             second = run_rucket("backup", "-d", data_dir, str(target))
             assert second.returncode == 0, second.stderr
+            await_that(lambda: writer.count > 10, "writes go on")
         finally:
             writer.is_ended.set()
             writer.join()
-        assert writer.count > 10
         assert run_rucket("verify", "-d", str(target)).returncode == 0
         done = run_rucket("restore", str(target), "-d", str(restored))
         assert done.returncode == 0, done.stderr
@@ -149,10 +150,7 @@ def test_a_backup_is_restored_beside_the_server_that_it_is_of(tmp_path: Path) ->
     body, target, beside = b"b" * 100_000, tmp_path / "backup", tmp_path / "restored/data"
 
     def documented(*arguments: str) -> subprocess.CompletedProcess[str]:
-        command = [*rucket_command(), *arguments]
-        return subprocess.run(
-            command, capture_output=True, text=True, check=False, cwd=tmp_path / "server"
-        )
+        return run_rucket(*arguments, cwd=tmp_path / "server")
 
     with RucketProcess(tmp_path / "server", _on_devices(paths, "one", "two")) as server:
         client = _client(server)

@@ -1,7 +1,6 @@
 """Replication of buckets between two real servers, each of which is a target of the other."""
 
 import time
-import urllib.request
 from contextlib import suppress
 from datetime import UTC, datetime
 
@@ -13,7 +12,7 @@ from tests.forked_rucket import run_rucket
 from tests.functional.conftest import s3_client
 from tests.server_process import ALICE, ROOT, RucketProcess
 
-ATTEMPTS_MAX = 300
+ATTEMPTS_MAX = 600
 PART = b"0123456789abcdef" * (5 * 2**16)
 
 
@@ -373,9 +372,9 @@ def test_what_a_target_refuses_is_offered_again_when_asked(servers):
     left.put_object(Bucket="refused", Key="other", Body=b"data")
     _wait(lambda: _status(left, "refused", "missing"), "FAILED")
     _wait(lambda: _status(left, "refused", "other"), "COMPLETED")
-    assert _status(right, "taken", "missing") == "REPLICA"
-    with urllib.request.urlopen(servers[0].metrics_url) as metrics:
-        assert b'rucket_bucket_replication_failed_total{target="right"} 1.0' in metrics.read()
+    _wait(lambda: _status(right, "taken", "missing"), "REPLICA")
+    failed = 'rucket_bucket_replication_failed_total{target="right"} 1.0'
+    _wait(lambda: failed in servers[0].metrics(), wanted=True)
     assert "NoSuchBucket" in _admin(servers[0], "status", "refused")
 
     _make(right, "missing")

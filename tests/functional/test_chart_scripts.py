@@ -8,7 +8,7 @@ import sys
 from contextlib import ExitStack
 from pathlib import Path
 
-from tests.functional.test_cluster import Cluster
+from tests.functional.test_cluster import QUICK_REBALANCING, Cluster
 from tests.server_process import ROOT, rucket_command
 
 SCRIPTS = Path(__file__).parents[2] / "infra" / "charts" / "rucket" / "files"
@@ -17,7 +17,7 @@ PODS = tuple(f"store-{number}" for number in range(4))
 
 def test_nodes_have_left_before_their_pods_go(tmp_path: Path) -> None:
     """The job ends once the cluster has done without them; it fails where the cluster can't."""
-    cluster = Cluster(tmp_path, names=PODS)
+    cluster = Cluster(tmp_path, names=PODS, timers=QUICK_REBALANCING)
     program = tmp_path / "rucket"
     program.write_text(f'#!/bin/sh\nexec {" ".join(map(str, rucket_command()))} "$@"\n')
     program.chmod(0o755)

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
 WAIT_S = 60.0
 STORAGE = {"wal": {"segment_size_bytes": 1 << 20, "checkpoint_log_bytes": 1 << 20}}
+QUICK_CHECKPOINTS = {"rucket.jobs.checkpoints.Checkpointing.job.interval_s": 0.5}
 
 
 def _wait_for(condition: Callable[[], object]) -> None:
@@ -55,7 +56,9 @@ def test_an_index_is_built_again_as_it_was(tmp_path: Path) -> None:
     """From a checkpoint that the server made under load and a log that it has shortened: the dump
     of all rows is the same, byte for byte, and the server serves what it served.
     """
-    with RucketProcess(tmp_path / "server", {"storage": STORAGE}) as server:
+    server = RucketProcess(tmp_path / "server", {"storage": STORAGE})
+    server.timers = QUICK_CHECKPOINTS
+    with server:
         client = _client(server)
         client.create_bucket(Bucket="bucket")
         checkpoints = server.data_dir / "checkpoints"
@@ -71,7 +74,7 @@ def test_an_index_is_built_again_as_it_was(tmp_path: Path) -> None:
 
         _wait_for(more)
         _wait_for(lambda: not (server.data_dir / "wal/0000000001.wal").exists())
-        assert _metric(server, "rucket_checkpoint_taken_total") >= 2
+        _wait_for(lambda: _metric(server, "rucket_checkpoint_taken_total") >= 2)
         assert _metric(server, "rucket_checkpoint_position") > 1
         client.delete_object(Bucket="bucket", Key=written.popitem()[0])
         server.kill()

@@ -19,20 +19,37 @@ from tests.functional.test_access_logs import allow, enable, lines
 from tests.server_process import ROOT, RucketProcess, free_port_pair
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
     from pathlib import Path
     from subprocess import CompletedProcess
 
 NAMES = ("one", "two", "three")
-PATIENCE_S = 40.0
+PATIENCE_S = 60.0
+QUICK_REBALANCING = {
+    "rucket.cluster.absent_copies.RECOUNT_S": 1.0,
+    "rucket.cluster.excess_copies.SETTLED_S": 6.0,
+    "rucket.cluster.excess_copies.RETRY_S": 2.0,
+    "rucket.jobs.refitting.RETRY_S": 2.0,
+}
+"""Timers for clusters whose nodes change: with its own, a node takes 30 s or more to leave."""
+
+_QUERIES = frozenset({"status", "list-nodes", "locate"})
 
 
-def await_that(condition: Callable[[], object], what: str, patience_s: float = PATIENCE_S) -> None:
-    """Returns once the condition holds."""
-    deadline = time.perf_counter() + patience_s
+def await_that(
+    condition: Callable[[], object],
+    what: str,
+    patience_s: float = PATIENCE_S,
+    pause_s_max: float = 0.3,
+) -> None:
+    """Returns once the condition holds. Pauses grow with the wait: most conditions run a command,
+    which takes CPU time from the servers that are waited for.
+    """
+    started_s = time.perf_counter()
     while not condition():
-        assert time.perf_counter() < deadline, f"not within {patience_s} s: {what}"
-        time.sleep(0.05)
+        waited_s = time.perf_counter() - started_s
+        assert waited_s < patience_s, f"not within {patience_s} s: {what}"
+        time.sleep(min(pause_s_max, 0.05 + waited_s / 10))
 
 
 def client_of(server: RucketProcess, attempts: int = 5) -> Any:
@@ -51,9 +68,14 @@ class Cluster:
     """The servers, and clients of them. `first` has data already."""
 
     def __init__(
-        self, directory: Path, first: RucketProcess | None = None, names: Sequence[str] = NAMES
+        self,
+        directory: Path,
+        first: RucketProcess | None = None,
+        names: Sequence[str] = NAMES,
+        timers: Mapping[str, float] | None = None,
     ) -> None:
         self.directory = directory
+        self._timers = timers or {}
         self.settings = {
             "peers": [f"{name}=127.0.0.1:{free_port_pair()}" for name in names],
             "secret": os.urandom(16).hex(),
@@ -72,7 +94,9 @@ class Cluster:
         cluster["peers"] = [*self.settings["peers"], *new_peers]
         storage = {"access_logs": {"interval_s": 0.3}}
         config = {"cluster": cluster, "server": {"workers": 1}, "storage": storage}
-        return RucketProcess(self.directory / name, config)
+        server = RucketProcess(self.directory / name, config)
+        server.timers.update(self._timers)
+        return server
 
     def start(self, stack: ExitStack) -> None:
         """Starts all servers, until `stack` is closed."""
@@ -90,13 +114,37 @@ class Cluster:
         """What `rucket cluster status` says there."""
         return self.ask(name, "status")
 
+    def leader(self, asked: str) -> str:
+        """The leader's name, once a node knows one."""
+        deadline = time.perf_counter() + PATIENCE_S
+        while not (leader := self.view(asked)["leader"]):
+            assert time.perf_counter() < deadline, f"{asked} knows no leader"
+            time.sleep(0.05)
+        return str(leader)
+
+    def await_stored(self, asked: str, bucket: str, key: str) -> None:
+        """Returns once all nodes of an object have their replicas or fragments: a write is answered
+        as soon as a write quorum has.
+        """
+
+        def is_stored() -> bool:
+            blobs = self.ask(asked, "locate", bucket, key)["blobs"]
+            states = {holder["state"] for blob in blobs for holder in blob["holders"]}
+            return states <= {"present", "surplus"}
+
+        await_that(is_stored, f"all nodes of {key} have it")
+
     def remove(self, asked: str, name: str) -> None:
         """Has a node leave, once a new cluster knows that all others are there."""
         await_that(lambda: self._run(asked, "remove-node", name).returncode == 0, "it may leave")
 
     def ask(self, name: str, *words: str) -> dict[str, Any]:
-        """What a command of `rucket cluster` answers there."""
-        ran = self._run(name, *words)
+        """What a command of `rucket cluster` answers there. A query is repeated where it is
+        refused, as it may be during an election.
+        """
+        deadline = time.perf_counter() + (PATIENCE_S if words[0] in _QUERIES else 0)
+        while (ran := self._run(name, *words)).returncode and time.perf_counter() < deadline:
+            time.sleep(0.1)
         assert ran.returncode == 0, ran.stderr
         answer: dict[str, Any] = json.loads(ran.stdout)
         return answer
@@ -160,16 +208,26 @@ def _metrics(cluster: Cluster, name: str) -> dict[str, float]:
 
 def test_metrics_say_who_leads_and_which_voters_can_be_reached(cluster: Cluster) -> None:
     """A voter that is killed is missed within seconds, by each of the others."""
-    await_that(lambda: _metrics(cluster, "one").get("rucket_cluster_voters_in_reach") == 3, "all")
-    seen = {name: _metrics(cluster, name) for name in NAMES}
-    leader = cluster.view("one")["leader"]
-    assert [name for name in NAMES if seen[name]["rucket_cluster_is_leader"]] == [leader]
-    assert all(each["rucket_cluster_has_leader"] == 1 for each in seen.values())
-    assert all(each["rucket_cluster_voters"] == 3 for each in seen.values())
-    clocks = [value for sample, value in seen["two"].items() if "clock_deviation" in sample]
-    assert len(clocks) == 3
-    assert max(map(abs, clocks)) < 0.5
 
+    def of_all(metric: str) -> list[float | None]:
+        return [_metrics(cluster, name).get(f"rucket_cluster_{metric}") for name in NAMES]
+
+    def are_clocks_close() -> bool:
+        seen = _metrics(cluster, "two")
+        clocks = [value for sample, value in seen.items() if "clock_deviation" in sample]
+        return len(clocks) == 3 and max(map(abs, clocks)) < 0.5
+
+    # Each node renews its metrics at its own moments.
+    await_that(lambda: of_all("voters_in_reach") == [3, 3, 3], "all voters are in reach")
+    await_that(lambda: of_all("voters") == [3, 3, 3], "all nodes are voters")
+    await_that(lambda: of_all("has_leader") == [1, 1, 1], "all nodes have a leader")
+    await_that(
+        lambda: of_all("is_leader") == [name == cluster.leader("one") for name in NAMES],
+        "the leader alone says that it leads",
+    )
+    await_that(are_clocks_close, "three clocks are compared, and close")
+
+    leader = cluster.leader("one")
     lost = next(name for name in NAMES if name != leader)
     cluster.servers[lost].kill()
     for name in set(NAMES) - {lost}:
@@ -182,7 +240,7 @@ def test_metrics_say_who_leads_and_which_voters_can_be_reached(cluster: Cluster)
 
 def test_nothing_is_lost_with_the_server_that_leads(cluster: Cluster) -> None:
     """Its clients go elsewhere; those of others notice next to nothing."""
-    leader = cluster.view("one")["leader"]
+    leader = cluster.leader("one")
     others = [name for name in NAMES if name != leader]
     cluster.client(leader).put_object(Bucket="shared", Key="last", Body=b"by the leader")
 
@@ -197,7 +255,7 @@ def test_nothing_is_lost_with_the_server_that_leads(cluster: Cluster) -> None:
     cluster.servers[leader].start()
     client = cluster.client(leader)
     assert client.list_objects_v2(Bucket="shared", Prefix="after/")["KeyCount"] == 10
-    assert cluster.view(leader)["leader"] != leader
+    assert cluster.leader(leader) != leader
 
 
 def test_a_server_that_lost_its_disk_is_filled_again(cluster: Cluster) -> None:
@@ -212,7 +270,10 @@ def test_a_server_that_lost_its_disk_is_filled_again(cluster: Cluster) -> None:
 
     assert cluster.client("three").get_object(Bucket="shared", Key="kept")["Body"].read() == body
     await_that(lambda: _files_of(lost, 300_000), "it has a copy of its own")
-    assert {each["role"] for each in cluster.view("one")["members"]} == {"leader", "follower"}
+    await_that(
+        lambda: {each["role"] for each in cluster.view("one")["members"]} == {"leader", "follower"},
+        "it is a voter again",
+    )
 
 
 def _files_of(server: RucketProcess, size_bytes_min: int) -> list[Path]:
@@ -280,7 +341,8 @@ def test_a_server_with_data_becomes_the_first_of_a_cluster_and_goes_on_alone(
             got = cluster.client(name).get_object(Bucket="old", Key="kept")["Body"].read()
             assert got == body
         cluster.client("three").put_object(Bucket="old", Key="new", Body=body[:100_000])
-        await_that(lambda: _files_of(cluster.servers["one"], 200_000), "others have a copy")
+        for key in ("kept", "new"):
+            cluster.await_stored("one", "old", key)
 
     left = cluster.servers["one"]
     _run_offline("recover", "-d", str(left.data_dir), "--yes")
@@ -296,7 +358,7 @@ def test_a_cluster_grows_and_shrinks(tmp_path: Path) -> None:
     """From three to five nodes and back to four, while it is used; nothing is missing at any
     time.
     """
-    cluster = Cluster(tmp_path)
+    cluster = Cluster(tmp_path, timers=QUICK_REBALANCING)
     bodies: dict[str, bytes] = {}
 
     def check(name: str) -> None:
@@ -312,9 +374,6 @@ def test_a_cluster_grows_and_shrinks(tmp_path: Path) -> None:
 
     def nodes() -> dict[str, dict[str, Any]]:
         return {node["name"]: node for node in cluster.ask("two", "list-nodes")["nodes"]}
-
-    def is_settled() -> bool:
-        return all(node["work"] and not any(node["work"]) for node in nodes().values())
 
     with ExitStack() as stack:
         cluster.start(stack)
@@ -339,7 +398,7 @@ def test_a_cluster_grows_and_shrinks(tmp_path: Path) -> None:
         await_that(lambda: "one" not in nodes(), "it has left", 2 * PATIENCE_S)
         cluster.servers["one"].kill()
         check("five")
-        await_that(is_settled, "all is where it should be")
+        await_that(lambda: _is_settled(cluster, "two"), "all is where it should be")
         cluster.servers["two"].kill()
         check("three")
 
@@ -349,7 +408,7 @@ def test_after_a_node_has_left_any_two_others_may_be_lost(tmp_path: Path) -> Non
     an upload under way.
     """
     names = ("one", "two", "three", "four", "five")
-    cluster, body = Cluster(tmp_path, names=names), os.urandom(7 << 20)
+    cluster, body = Cluster(tmp_path, names=names, timers=QUICK_REBALANCING), os.urandom(7 << 20)
     with ExitStack() as stack:
         cluster.start(stack)
         client = cluster.client("one")
@@ -363,13 +422,15 @@ def test_after_a_node_has_left_any_two_others_may_be_lost(tmp_path: Path) -> Non
         cluster.remove("one", "five")
         await_that(lambda: len(_nodes(cluster)) == 4, "it has left", 2 * PATIENCE_S)
         cluster.servers["five"].kill()
-        await_that(
-            lambda: not any(any(node["work"]) for node in _nodes(cluster)), "all have theirs"
-        )
+        await_that(lambda: _is_settled(cluster), "all have theirs")
         parts = {"Parts": [{"PartNumber": 1, "ETag": etag}]}
         client.complete_multipart_upload(**upload, MultipartUpload=parts)
         after = client.head_object(Bucket="kept", Key="whole")
         assert (after["ETag"], after["LastModified"]) == (before["ETag"], before["LastModified"])
+        for key in ("whole", "in parts"):
+            cluster.await_stored("one", "kept", key)
+        for name in names[:4]:  # a local read knows only what its node has applied
+            cluster.client(name).head_object(**place)
 
         for lost in (("one", "two"), ("three", "four")):
             for name in lost:
@@ -396,12 +457,13 @@ def test_what_is_left_of_a_large_cluster_begins_anew(tmp_path: Path) -> None:
         client.create_bucket(Bucket="kept")
         for key, body in bodies.items():
             client.put_object(Bucket="kept", Key=key, Body=body)
-        await_that(
-            lambda: not any(any(node["work"]) for node in _nodes(cluster)), "all have theirs"
-        )
-        roles = {node["name"]: node["role"] for node in _nodes(cluster)}
-    learner = next(name for name, role in roles.items() if role == "learner")
-    best = next(name for name in names if name != learner)
+        for key in bodies:
+            cluster.await_stored("one", "kept", key)
+        await_that(lambda: _is_settled(cluster), "all have theirs")
+        await_that(lambda: len(_learners(cluster)) == 1, "three nodes are voters")
+        (learner,) = _learners(cluster)
+        best = next(name for name in names if name != learner)
+        assert cluster.client(best).list_objects_v2(Bucket="kept")["KeyCount"] == len(bodies)
 
     left = {name: str(cluster.servers[name].data_dir) for name in (best, learner)}
     said = _run_offline("recover", "-d", left[best], "--yes")
@@ -424,9 +486,18 @@ def test_what_is_left_of_a_large_cluster_begins_anew(tmp_path: Path) -> None:
                 assert client.get_object(Bucket="kept", Key=key)["Body"].read() == body
 
 
-def _nodes(cluster: Cluster) -> list[dict[str, Any]]:
-    nodes: list[dict[str, Any]] = cluster.ask("one", "list-nodes")["nodes"]
+def _nodes(cluster: Cluster, asked: str = "one") -> list[dict[str, Any]]:
+    nodes: list[dict[str, Any]] = cluster.ask(asked, "list-nodes")["nodes"]
     return nodes
+
+
+def _learners(cluster: Cluster) -> list[str]:
+    return [node["name"] for node in _nodes(cluster) if node["role"] == "learner"]
+
+
+def _is_settled(cluster: Cluster, asked: str = "one") -> bool:
+    """Whether each node reports its repair backlog, and that is empty."""
+    return all(node["work"] and not any(node["work"]) for node in _nodes(cluster, asked))
 
 
 def _run_offline(*words: str) -> str:

@@ -229,8 +229,10 @@ def test_backups_by_schedule_go_to_another_store(cluster: Cluster, tmp_path: Pat
     with ExitStack() as stack:
         larger.start(stack)
         command = [*rucket_command(), "restore", "-c", str(larger.servers["b"].config_path), place]
+        watcher = larger.client("c")
         with subprocess.Popen(command) as restoring:
-            await_that(lambda: larger.client("c").list_buckets()["Buckets"], "it has begun")
+            # The kill has to come before the restore's end.
+            await_that(lambda: watcher.list_buckets()["Buckets"], "it has begun", pause_s_max=0.01)
             restoring.kill()
         assert "backup" in _rucket(larger.servers["a"], "restore", place)
         assert _seen(larger.client("d")) == seen

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import subprocess
 import time
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any
@@ -14,7 +13,8 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
 from tests.dns_server import DnsServer, dns_server
-from tests.server_process import ROOT, RucketProcess, free_port_pair, rucket_command
+from tests.forked_rucket import run_rucket
+from tests.server_process import ROOT, RucketProcess, free_port_pair
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -79,6 +79,9 @@ def test_three_servers_find_each_other_and_one_again_that_has_moved(
     def announce(*names: str) -> None:
         dns.announce(SERVICE, {f"{name}.store.test": ("127.0.0.1", ports[name]) for name in names})
 
+    for server in servers.values():
+        server.timers = {"rucket.daemon.member_search.LOOK_AGAIN_S": 2.0}
+
     with ExitStack() as stack:
         announce("one", "two")
         for server in servers.values():
@@ -104,13 +107,14 @@ def test_three_servers_find_each_other_and_one_again_that_has_moved(
                 lambda name=name: "a node has another address" in servers[name].log_tail(200),
                 "it sees",
             )
-        assert "finds nodes that don't belong to the cluster" in servers["three"].log_tail(200)
+        warning = "finds nodes that don't belong to the cluster"
+        _await(lambda: warning in servers["three"].log_tail(200), "it warns of the fourth node")
 
         # Without it there is no majority now, for metadata or bytes.
         dns.is_silent = True
         servers["two"].stop()
         _await(lambda: _takes(servers["one"], "second", body), "it is reached where it is now")
-        assert _takes(servers["three"], "third", body)
+        _await(lambda: _takes(servers["three"], "third", body), "it takes writes itself")
 
         servers["two"].start(ready_timeout_s=PATIENCE_S)
         got = _client(servers["two"]).get_object(Bucket="found", Key="third")["Body"].read()
@@ -119,20 +123,15 @@ def test_three_servers_find_each_other_and_one_again_that_has_moved(
 
 def _refusal(dns: DnsServer, directory: Path, *arguments: str) -> tuple[int, str]:
     """How a server ends that can't start."""
-    command = [*rucket_command(), "serve", "-b", f"127.0.0.1:{free_port_pair()}", "-d"]
-    ran = subprocess.run(
-        [*command, str(directory / "data"), *arguments],
+    command = ["serve", "-b", f"127.0.0.1:{free_port_pair()}", "-d"]
+    ran = run_rucket(
+        *(*command, str(directory / "data"), *arguments),
         cwd=directory,
-        env={
-            **os.environ,
+        environment={
             "RUCKET__CLUSTER__SECRET": "s" * 32,
             "RUCKET__CLUSTER__DNS_SERVER": dns.address,
             "RUCKET__CLUSTER__DISCOVER_TIMEOUT_S": "1",
         },
-        capture_output=True,
-        text=True,
-        check=False,
-        timeout=PATIENCE_S,
     )
     return ran.returncode, ran.stderr
 

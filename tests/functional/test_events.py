@@ -15,6 +15,7 @@ from urllib.parse import unquote_plus
 import pytest
 
 from tests.crash.workload import connect
+from tests.functional.test_checkpoints import QUICK_CHECKPOINTS
 from tests.functional.test_cluster import NAMES, Cluster
 from tests.server_process import ALICE, ROOT, RucketProcess
 
@@ -170,9 +171,9 @@ def test_no_event_is_missing_whatever_is_killed_and_whoever_is_away(
             etag = s3.put_object(Bucket="bucket", Key=key, Body=b"%d" % number)["ETag"].strip('"')
             written.setdefault(key, []).append(("ObjectCreated:Put", etag))
             if number % 20 == 9:
-                os.kill(server.pids("maintenance")[0], signal.SIGKILL)
+                os.kill(server.wait_for_pids("maintenance")[0], signal.SIGKILL)
             if number % 20 == 16:
-                os.kill(server.pids("node")[0], signal.SIGKILL)
+                os.kill(server.wait_for_pids("node")[0], signal.SIGKILL)
             receiver.is_away = 25 <= number < 45
             if number == 44:
                 _wait(lambda: receiver.refused_count > 0)
@@ -184,7 +185,9 @@ def test_a_receiver_that_stays_away_does_not_fill_the_disk(
 ) -> None:
     """The log goes on without it beyond the backlog; it is told so, and what comes then."""
     receiver.is_away = True
-    with RucketProcess(tmp_path, _config(receiver, 2 * 1024 * 1024)) as server:
+    server = RucketProcess(tmp_path, _config(receiver, 2 * 1024 * 1024))
+    server.timers = QUICK_CHECKPOINTS
+    with server:
         s3 = connect(server.endpoint, ALICE)
         _wait(lambda: _has_begun(server))
         s3.create_bucket(Bucket="bucket")
@@ -233,7 +236,7 @@ def test_a_cluster_tells_each_event_whoever_leads(receiver: _Receiver, tmp_path:
     with ExitStack() as stack:
         cluster.start(stack)
         receiver.is_away = False
-        leader = cluster.view(NAMES[0])["leader"]
+        leader = cluster.leader(NAMES[0])
         write(cluster.client(leader), 10)
         cluster.servers[leader].kill()
         write(cluster.client(next(name for name in NAMES if name != leader)), 10)

@@ -43,7 +43,7 @@ def next_release(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The source of a release after this one, with a cluster version and a table more."""
     directory = tmp_path_factory.mktemp("next")
     source = Path(rucket.__file__).parent
-    shutil.copytree(source, directory / "rucket", ignore=shutil.ignore_patterns("__pycache__"))
+    shutil.copytree(source, directory / "rucket")  # with its bytecode, which takes seconds to make
     for module, before, after in (
         ("state/cluster_version.py", f"NEWEST: Final = {NEWEST}", f"NEWEST: Final = {NEWEST + 1}"),
         ("ports/index.py", "    REGISTERS = 22\n", "    REGISTERS = 22\n    PLANTED = 23\n"),
@@ -100,7 +100,7 @@ def test_a_server_goes_back_to_the_release_before_until_its_upgrade_is_finished(
     run_release(server, new, **BY_HAND)
     with server:
         bodies |= put_objects(client_of(server), "held")
-        assert f"{UNFINISHED} 1.0" in server.metrics()
+        await_that(lambda: f"{UNFINISHED} 1.0" in server.metrics(), "the metric says so")
     run_release(server, old)
     with server:
         assert get_objects(client_of(server)) == bodies

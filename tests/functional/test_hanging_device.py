@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import os
 import time
-from concurrent.futures import ThreadPoolExecutor, wait
+from concurrent.futures import ThreadPoolExecutor, as_completed, wait
 from contextlib import contextmanager
+from itertools import islice
 from typing import TYPE_CHECKING
 
 import boto3
@@ -28,6 +29,7 @@ OBJECT_COUNT = 60
 NOTICED_S_MAX = 60.0
 CLOCK = SystemClock()
 PATIENCE_S = 15.0
+DEVICE_PATIENCE_S = 8.0  # for 30 s; still longer than a refusal "at once" may take
 
 
 def _client(server: RucketProcess, read_timeout_s: float = PATIENCE_S) -> S3Client:
@@ -91,12 +93,14 @@ def test_what_is_on_other_devices_is_read_and_written(tmp_path: Path) -> None:
         list(threads.map(put, keys))
         with _hanging(one) as hanging_count:
             reads = [threads.submit(read, key) for key in keys]
-            done, _ = wait(reads, timeout=PATIENCE_S / 3)
-            assert len(done) == OBJECT_COUNT - hanging_count
-            assert all(each.result() for each in done)
+            served = islice(as_completed(reads, PATIENCE_S), OBJECT_COUNT - hanging_count)
+            assert all(each.result() for each in served)
+            # The other reads wait, and meanwhile the server sees that their device is behind.
+            _, waiting = wait(reads, timeout=PATIENCE_S / 3)
+            assert len(waiting) == hanging_count
 
             new = [threads.submit(put, f"new-{number}") for number in range(OBJECT_COUNT)]
-            done, late = wait(new, timeout=PATIENCE_S / 3)
+            done, late = wait(new, timeout=PATIENCE_S)
             assert not late
             assert [each.exception() for each in done] == [None] * OBJECT_COUNT
         assert all(threads.map(read, keys))
@@ -111,7 +115,12 @@ def test_a_device_that_hangs_is_noticed(tmp_path: Path) -> None:
         "server": {"workers": 1},
         "storage": {"devices": [{"path": str(one)}]},
     }
-    with RucketProcess(tmp_path / "server", config) as server, ThreadPoolExecutor(1) as threads:
+    server = RucketProcess(tmp_path / "server", config)
+    server.timers = {
+        "rucket.runtime.asyncio_tasks.AsyncioTasks.__init__.device_patience_s": DEVICE_PATIENCE_S,
+        "rucket.daemon.devices.DEVICE_PATIENCE_S": DEVICE_PATIENCE_S,
+    }
+    with server, ThreadPoolExecutor(1) as threads:
         client = _client(server, NOTICED_S_MAX)
         client.create_bucket(Bucket="bucket")
         client.put_object(Bucket="bucket", Key="large", Body=bytes(2_000_000))

@@ -48,7 +48,7 @@ def test_a_paused_job_stays_so_through_a_restart(tmp_path: Path) -> None:
         server.stop()
         server.start()
         _wait(lambda: _jobs(server).get("scrub", {}).get("state") == "paused")
-        assert 'rucket_job_paused{job="scrub"} 1.0' in server.metrics()
+        _wait(lambda: 'rucket_job_paused{job="scrub"} 1.0' in server.metrics())
         table = _job(server, "list").splitlines()
         assert table[0].split() == "JOB NODE STATE DONE LAST SUCCESS NEXT RUN LAST ERROR".split()
         _job(server, "resume", "scrub")

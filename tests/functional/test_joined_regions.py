@@ -5,9 +5,8 @@ from __future__ import annotations
 import json
 import os
 import shutil
-import subprocess
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, Any
 
 import boto3
@@ -18,14 +17,14 @@ from botocore.exceptions import ClientError
 from tests.forked_rucket import run_rucket
 from tests.functional.test_cluster import NAMES as NODES
 from tests.functional.test_cluster import Cluster
-from tests.server_process import ROOT, RucketProcess, free_ports, rucket_command
+from tests.server_process import ROOT, RucketProcess, free_ports
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from pathlib import Path
 
 NAMES = ("eu-central-1", "us-east-1")
-PATIENCE_S = 40.0
+PATIENCE_S = 60.0
 SECRET = "the-same-32-or-more-characters-everywhere"
 
 
@@ -35,6 +34,12 @@ def _await(condition: Callable[[], object], what: str) -> Any:
         assert time.perf_counter() < deadline, f"not within {PATIENCE_S} s: {what}"
         time.sleep(0.05)
     return found
+
+
+def _rucket(*words: str) -> str:
+    ran = run_rucket(*words)
+    assert ran.returncode == 0, ran.stderr
+    return ran.stdout
 
 
 class Regions:
@@ -73,7 +78,13 @@ class Regions:
     def geo_command(self, name: str, *arguments: str) -> Any:
         """What `rucket geo` says of a region, as JSON."""
         endpoint = self.servers[name].endpoint
-        return json.loads(run_rucket("geo", *arguments, "-e", endpoint, "-f", "json").stdout)
+        return json.loads(_rucket("geo", *arguments, "-e", endpoint, "-f", "json"))
+
+    def await_conflicts(self, name: str) -> Any:
+        """The conflicting versions of a region, once it has any: they may arrive after the version
+        that has won.
+        """
+        return _await(lambda: self.geo_command(name, "conflicts")["versions"], "a conflict")
 
     def lag_s(self, name: str) -> float:
         """How far the other region is behind, as the metrics of this one say."""
@@ -83,10 +94,14 @@ class Regions:
 
     def await_same(self, bucket: str) -> dict[str, Any]:
         """What a bucket has, once both regions show the same."""
+        clients = [self.client(name) for name in NAMES]
 
         def same() -> dict[str, Any] | None:
             try:
-                first, second = (contents(self.client(name), bucket) for name in NAMES)
+                # Listings first: reading large bodies again and again slows their replication.
+                if _version_ids(clients[0], bucket) != _version_ids(clients[1], bucket):
+                    return None
+                first, second = (contents(client, bucket) for client in clients)
             except ClientError:
                 return None
             return first if first == second else None
@@ -105,6 +120,17 @@ def client_of(server: RucketProcess, region: str) -> Any:
         region_name=region,
         config=Config(retries={"total_max_attempts": 1}, s3={"addressing_style": "path"}),
     )
+
+
+def _version_ids(client: Any, bucket: str) -> set[tuple[str, str]]:
+    listed = client.list_object_versions(Bucket=bucket).get("Versions", [])
+    return {(version["Key"], version["VersionId"]) for version in listed}
+
+
+def _cors_rules(client: Any, bucket: str) -> Any:
+    with suppress(ClientError):
+        return client.get_bucket_cors(Bucket=bucket)["CORSRules"]
+    return None
 
 
 def contents(client: Any, bucket: str) -> dict[str, Any]:
@@ -160,10 +186,11 @@ def test_all_that_is_done_in_one_region_is_there_in_the_other(
     version = next(name for name in found if name.startswith("b")).split()[1]
     hold = eu.get_object_legal_hold(Bucket="kept", Key="b", VersionId=version)
     assert hold["LegalHold"]["Status"] == "ON"
-    _await(lambda: eu.get_bucket_cors(Bucket="kept")["CORSRules"], "the other setting is there")
+    _await(lambda: _cors_rules(eu, "kept"), "the other setting is there")
     server = pair.servers[NAMES[0]]
-    command = [*rucket_command(), "admin", "user", "create", "carol", "-e", server.endpoint]
-    made = json.loads(subprocess.check_output([*command, "-f", "json"]))
+    made = json.loads(
+        _rucket("admin", "user", "create", "carol", "-e", server.endpoint, "-f", "json")
+    )
     carol = made["access_key_id"], made["secret_access_key"]
     _await(lambda: _is_known(pair, *carol), "the user is known in the other region")
     iam = _client_of("iam", server, *carol)
@@ -233,11 +260,10 @@ def test_regions_that_were_apart_agree_afterwards_and_lose_nothing(
     found = pair.await_same("shared")
     assert [entry[3] for entry in found.values()] == [b"of us"]
     for name in NAMES:
-        (lost,) = pair.geo_command(name, "conflicts")["versions"]
+        (lost,) = pair.await_conflicts(name)
         assert (lost["key"], lost["region"], lost["is_hidden"]) == ("both", NAMES[0], True)
     endpoint = pair.servers[NAMES[1]].endpoint
-    command = [*rucket_command(), "geo", "restore", "shared", "both", lost["id"], "-e", endpoint]
-    subprocess.run(command, check=True, capture_output=True)
+    _rucket("geo", "restore", "shared", "both", lost["id"], "-e", endpoint)
     found = pair.await_same("shared")
     assert [entry[3] for entry in found.values()] == [b"of eu"]
     us_server.kill()
@@ -271,7 +297,7 @@ def test_a_region_with_data_stays_on_its_own_until_it_is_told_to_join(tmp_path: 
         assert pair.geo_command(NAMES[0], "join", "--yes")["is_planned"] is False
         found = pair.await_same("old")
         assert sorted(entry[3] for entry in found.values()) == [b"eu", b"newer"]
-        (lost,) = pair.geo_command(NAMES[1], "conflicts")["versions"]
+        (lost,) = pair.await_conflicts(NAMES[1])
         assert lost["key"] == "both"
         assert eu.get_object(Bucket="old", Key="both")["Body"].read() == b"newer"
     assert us_server.log_path.exists()
@@ -421,9 +447,7 @@ def test_a_region_of_several_nodes_goes_on_telling_when_its_leader_dies(tmp_path
         members["one"].create_bucket(Bucket="shared")
         members["two"].put_object(Bucket="shared", Key="before", Body=body)
         _await(lambda: arrived(other, "before"), "it is there before anybody died")
-        command = [*rucket_command(), "cluster", "status", "-f", "json"]
-        command += ["-e", cluster.servers["one"].endpoint]
-        leader = json.loads(subprocess.check_output(command))["leader"]
+        leader = cluster.leader("one")
         cluster.servers[leader].kill()
         left = next(client for name, client in members.items() if name != leader)
         left.put_object(Bucket="shared", Key="after", Body=body)

@@ -24,6 +24,7 @@ BEFORE = "363736f"
 """The commit that was released before this one."""
 
 SIZES = (10, 20_000, 1_200_000)
+PAUSE_S = 0.02  # a writer that never pauses takes the CPU time that restarted nodes need
 
 
 def unpack_release(directory: Path) -> None:
@@ -83,7 +84,7 @@ class Writer:
 
     def _run(self) -> None:
         for number in itertools.count():
-            if self._stopping.is_set():
+            if self._stopping.wait(PAUSE_S):
                 return
             key, body = f"key-{number:05}", os.urandom(SIZES[number % 3])
             if not self._ask("put_object", Key=key, Body=body):

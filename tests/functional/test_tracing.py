@@ -53,6 +53,11 @@ def _below(spans: list[Span], above: Span) -> list[Span]:
     return [span for span in spans if span.parent_id == above.span_id]
 
 
+def _has_parents(spans: list[Span]) -> bool:
+    """Whether the parent of each span has arrived: each process sends its own."""
+    return {span.parent_id for span in spans} <= {_PARENT_ID, *(span.span_id for span in spans)}
+
+
 def test_a_request_continues_the_trace_of_its_client(
     tmp_path: Path, collector: TraceCollector
 ) -> None:
@@ -66,7 +71,8 @@ def test_a_request_continues_the_trace_of_its_client(
         s3.put_object(Bucket="photos", Key="private-name", Body=b"x" * 20_000)
 
         spans = collector.await_spans(trace_id, lambda spans: len(spans) >= 2)
-        assert server.metrics().count('rucket_trace_spans_total{outcome="sent"}') == 1
+        sent = 'rucket_trace_spans_total{outcome="sent"}'
+        await_that(lambda: server.metrics().count(sent) == 1, "sent spans are counted")
 
     request = next(span for span in spans if span.parent_id == _PARENT_ID)
     assert (request.name, request.kind, request.is_error) == ("PutObject", _SERVER, False)
@@ -133,7 +139,11 @@ def test_nodes_of_a_cluster_are_in_one_trace(tmp_path: Path, collector: TraceCol
         def is_whole(spans: list[Span]) -> bool:
             calls = [span for span in spans if "rucket.node" in span.attributes]
             answered = all(_below(spans, call) for call in calls)
-            return bool(calls) and answered and any(s.parent_id == _PARENT_ID for s in spans)
+            # The call of the last replica may end after the request, which a write quorum answers.
+            node_count = len({span.maker["service.instance.id"] for span in spans})
+            are_all = reads or (node_count == len(cluster.servers) and _has_parents(spans))
+            is_ended = any(span.parent_id == _PARENT_ID for span in spans)
+            return bool(calls) and answered and are_all and is_ended
 
         spans = collector.await_spans(trace_id, is_whole)
         request = next(span for span in spans if span.parent_id == _PARENT_ID)
@@ -151,6 +161,7 @@ def test_nodes_of_a_cluster_are_in_one_trace(tmp_path: Path, collector: TraceCol
         assert trace(20_000) == (["commit", "read barrier", "send replicas"], others)
         assert trace(400_000) == (["commit", "read barrier", "send replica"], others)
         assert trace(2_000_000) == (["commit", "read barrier", "send replica"], others)
+        cluster.await_stored("one", "shared", "name")
         blobs = (cluster.servers["one"].data_dir / "blobs").rglob("*")
         [lost] = [path for path in blobs if 2_000_000 <= path.stat().st_size < 2_100_000]
         lost.unlink()
@@ -184,7 +195,11 @@ def test_a_request_that_another_region_answers_is_one_trace(
             (read, "forward", "GetObject"),
         ):
             spans = collector.await_spans(
-                trace_id, lambda spans: {span.maker["cloud.region"] for span in spans} == {*NAMES}
+                trace_id,
+                lambda spans: (
+                    {span.maker["cloud.region"] for span in spans} == {*NAMES}
+                    and _has_parents(spans)
+                ),
             )
             asked = next(span for span in spans if span.name == call)
             [answered] = _below(spans, asked)

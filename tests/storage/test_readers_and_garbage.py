@@ -25,7 +25,8 @@ if TYPE_CHECKING:
     from mypy_boto3_s3 import S3Client
 
 WAIT_S = 30.0
-COLLECTED_WITHIN_S = 8.0  # several rounds of the collector, were nobody reading
+GARBAGE_INTERVAL_S = 0.5
+COLLECTED_WITHIN_S = 4.0  # several rounds of the collector, were nobody reading
 PART_SIZE_BYTES = 12 * 1024 * 1024
 PARTS = 3
 
@@ -80,7 +81,9 @@ class SlowReader:
 @pytest.fixture
 def server(tmp_path: Path) -> Iterator[RucketProcess]:
     """With one gateway."""
-    with RucketProcess(tmp_path, {"server": {"workers": 1}}) as server:
+    server = RucketProcess(tmp_path, {"server": {"workers": 1}})
+    server.timers = {"rucket.jobs.garbage.garbage_job.interval_s": GARBAGE_INTERVAL_S}
+    with server:
         _client(server).create_bucket(Bucket="bucket")
         yield server
 

@@ -14,6 +14,7 @@ from rucket.daemon.settings_sources import load_settings
 from rucket.daemon.start_checks import check_start
 from rucket.model.crc32c import crc32c
 from rucket.model.errors import OperatingError
+from tests.forked_rucket import run_rucket
 from tests.server_process import free_port_pair, rucket_command
 from tests.toml_text import to_toml
 
@@ -48,6 +49,8 @@ class Server:
         """What `rucket serve` says."""
         path = self.root / "rucket.toml"
         path.write_text(to_toml(self.settings))
+        if not before:
+            return run_rucket("serve", "-c", str(path), *options)
         command = [*before, *rucket_command(), "serve", "-c", str(path), *options]
         return subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
 
@@ -119,7 +122,7 @@ def test_a_start_that_is_refused_leaves_nothing_behind(server: Server, spoil: An
     `--check` says the same.
     """
     reason = spoil(server)
-    taken = server.port if spoil is _another_has_the_port else server.port + 1000
+    taken = server.port if spoil is _another_has_the_port else 0  # 0: any free one
     with socket.create_server(("127.0.0.1", taken)):
         refused = server.run()
         with pytest.raises(OperatingError) as checked:

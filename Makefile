@@ -22,7 +22,7 @@ up: .venv/installed ## Deploy a stack's regions with a real `pulumi up`, by defa
 
 .PHONY: test
 test: .venv/installed ## Set up and run all tests but those of deployments and containers
-	@$(PYTEST) tests --ignore tests/deploy --ignore tests/containers --ignore tests/charts --ignore tests/kubernetes --ignore tests/hosts -n 2 --dist loadfile --no-loadscope-reorder
+	@$(PYTEST) tests --ignore tests/deploy --ignore tests/containers --ignore tests/charts --ignore tests/kubernetes --ignore tests/hosts -p tests.scheduling -n 3 --no-loadscope-reorder
 
 ##@ Regions
 
@@ -84,7 +84,7 @@ setup: .venv/installed ## Make .venv with all that rucket, its tests and its too
 
 .PHONY: unit
 unit: .venv/installed ## Unit and property tests
-	@$(PYTEST) tests/unit tests/unit_platform tests/unit_chaos tests/unit_conformance tests/unit_loadtests tests/golden tests/model tests/fuzz tests/simulator tests/test_tidy.py tests/test_locks.py tests/test_documentation.py tests/test_workflows.py
+	@$(PYTEST) tests/unit tests/unit_platform tests/unit_chaos tests/unit_conformance tests/unit_loadtests tests/golden tests/model tests/fuzz tests/simulator tests/test_tidy.py tests/test_scheduling.py tests/test_locks.py tests/test_documentation.py tests/test_workflows.py
 
 .PHONY: docs
 docs: .venv/installed ## Tests of the documentation: links, commands, settings and metrics exist

@@ -5,9 +5,8 @@ from __future__ import annotations
 import itertools
 import json
 import os
-import subprocess
 import threading
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
@@ -15,9 +14,9 @@ import boto3
 import pytest
 from botocore.config import Config
 
-from tests.forked_rucket import run_rucket
+from tests.forked_rucket import ForkedRucket, run_rucket
 from tests.functional.test_cluster import Cluster, await_that
-from tests.server_process import ROOT, Credentials, RucketProcess, rucket_command
+from tests.server_process import ROOT, Credentials, RucketProcess
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -37,6 +36,20 @@ def _rucket(
     ran = run_rucket(*words, "-c", str(server.config_path), environment=environment)
     assert (ran.returncode == 0) == is_good, ran.stdout + ran.stderr
     return ran.stdout + ran.stderr
+
+
+@contextmanager
+def _killed_afterwards(
+    server: RucketProcess, *words: str, environment: Mapping[str, str] | None = None
+) -> Iterator[None]:
+    """Has a command run meanwhile."""
+    arguments = (*words, "-c", str(server.config_path))
+    process = ForkedRucket(arguments, 1, 2, environment=environment)
+    try:
+        yield
+    finally:
+        process.kill()
+        process.wait()
 
 
 def _client(server: RucketProcess, user: Credentials = ROOT) -> Any:
@@ -168,11 +181,9 @@ def test_a_cluster_is_restored_into_a_single_server(cluster: Cluster, tmp_path: 
     writer = _Writer(cluster.client("two"))
     writer.start()
     try:
-        environment = {**os.environ, "RUCKET__BACKUP__MAX_BYTES_PER_S": str(512 * 1024)}
-        command = [*rucket_command(), "backup", "-c", str(one.config_path), backups]
-        with subprocess.Popen(command, env=environment) as making:
+        environment = {"RUCKET__BACKUP__MAX_BYTES_PER_S": str(512 * 1024)}
+        with _killed_afterwards(one, "backup", backups, environment=environment):
             await_that(lambda: list((tmp_path / "backups").glob("blobs/*/*")), "a blob is copied")
-            making.kill()
         assert not (tmp_path / "backups" / "backups").exists()
         # Slow enough for blobs to be garbage before their turn comes.
         slow = {"RUCKET__BACKUP__MAX_BYTES_PER_S": "3MB"}
@@ -228,13 +239,12 @@ def test_backups_by_schedule_go_to_another_store(cluster: Cluster, tmp_path: Pat
         server.config["storage"] = storage
     with ExitStack() as stack:
         larger.start(stack)
-        command = [*rucket_command(), "restore", "-c", str(larger.servers["b"].config_path), place]
         watcher = larger.client("c")
-        with subprocess.Popen(command) as restoring:
-            # The kill has to come before the restore's end.
+        with _killed_afterwards(larger.servers["b"], "restore", place):
             await_that(lambda: watcher.list_buckets()["Buckets"], "it has begun", pause_s_max=0.01)
-            restoring.kill()
-        assert "backup" in _rucket(larger.servers["a"], "restore", place)
+        again = run_rucket("restore", place, "-c", str(larger.servers["a"].config_path))
+        # On a busy machine the kill may come after the end; all has to be there either way.
+        assert "isn't empty" in again.stderr if again.returncode else "backup" in again.stdout
         assert _seen(larger.client("d")) == seen
 
 

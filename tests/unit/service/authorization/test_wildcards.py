@@ -49,6 +49,6 @@ def test_a_policy_of_the_old_version_has_no_variables():
 
 def test_no_pattern_takes_longer_than_its_text_is_long():
     """Trying everything would take until the end of the world."""
-    started_s = time.perf_counter()
+    started_s = time.process_time()
     assert not Pattern("a*" * 500 + "b").fits("a" * 1024)
-    assert time.perf_counter() - started_s < 1
+    assert time.process_time() - started_s < 1

@@ -52,6 +52,7 @@ import tempfile
 import time
 import tomllib
 import urllib.error
+import urllib.parse
 import urllib.request
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO
@@ -232,19 +233,31 @@ def apply(request: dict[str, Any]) -> dict[str, Any]:
 def certify(request: dict[str, Any]) -> dict[str, Any]:
     """Lay a certificate where the server reads it again when it changes.
 
+    A node that serves clients by TLS gets another one in its turn only, and has to be well with it:
+    else it gets the one from before back. Any other node is judged by its next start.
+
     Args:
-        request: `owner`; `certificate` and `key`, the texts.
+        request: `owner`; `certificate` and `key`, the texts; `has_turn`; `digest` of all that it
+            shall run with; `timeout_s`.
+
+    Returns:
+        `needs_turn`: whether nothing was done for want of it.
     """
     _require_own(request["owner"])
-    account = _account()
-    directory = SETTINGS / "tls"
-    for place in (SETTINGS, directory):
-        place.mkdir(mode=0o750, exist_ok=True)
-        os.chown(place, 0, account.pw_gid)
-    for name in ("certificate", "key"):
-        if _text(directory / f"{name}.pem") != request[name]:
-            _write(directory / f"{name}.pem", request[name], 0o600, account)
-    return {}
+    wanted = {name: request[name] for name in ("certificate", "key")}
+    before = {name: _text(SETTINGS / "tls" / f"{name}.pem") for name in wanted}
+    is_renewal = before != wanted and _serves_tls()
+    if is_renewal and not request["has_turn"]:
+        return {"needs_turn": True}
+    _lay_certificate(wanted)
+    if is_renewal:
+        # Nodes with new settings may need each other's restart to be ready, and that judges them.
+        will_restart = _text(SETTINGS / "applied") != request["digest"]
+        reason = _why_unwell_with_certificate(request["timeout_s"], will_restart=will_restart)
+        if reason:
+            _lay_certificate({name: text for name, text in before.items() if text is not None})
+            raise Refused(f"its node has the certificate from before again: {reason}")
+    return {"needs_turn": False}
 
 
 def observe(request: dict[str, Any]) -> dict[str, Any]:
@@ -794,6 +807,58 @@ def _wait_ready(health: str, timeout_s: float, started_s: float) -> None:
         )
         lines = "\n".join(f"    {line}" for line in log.splitlines()) or "    (it wrote nothing)"
         raise Refused(f"it did not start: {reason}\n  its last log lines:\n{lines}")
+
+
+def _serves_tls() -> bool:
+    try:
+        health = _own_url(_READY)
+    except (Refused, tomllib.TOMLDecodeError):
+        return False
+    return health.startswith("https:") and _is_ready(health)
+
+
+def _lay_certificate(texts: dict[str, str]) -> None:
+    account = _account()
+    directory = SETTINGS / "tls"
+    for place in (SETTINGS, directory):
+        place.mkdir(mode=0o750, exist_ok=True)
+        os.chown(place, 0, account.pw_gid)
+    for name, text in texts.items():
+        if _text(directory / f"{name}.pem") != text:
+            _write(directory / f"{name}.pem", text, 0o600, account)
+
+
+def _why_unwell_with_certificate(timeout_s: float, *, will_restart: bool) -> str:
+    """Empty once the server shows the certificate of its files, and is ready."""
+    certificate, key = (SETTINGS / "tls" / f"{name}.pem" for name in ("certificate", "key"))
+    try:
+        # As the server does it, which would only log the reason.
+        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(certificate, key, password="")
+    except ssl.SSLError as error:
+        return f"the new one can't be used there: {error}"
+    chain, health = "".join(certificate.read_text().split()), _own_url(_READY)
+    deadline_s = time.monotonic() + timeout_s
+    while True:
+        shown = _shown_certificate(health)
+        if not shown or "".join(shown.split()) not in chain:
+            reason = f"it didn't show the new one within {timeout_s:g} s"
+        elif not will_restart and not _is_ready(health):
+            reason = f"it wasn't ready with the new one within {timeout_s:g} s"
+        else:
+            return ""
+        if time.monotonic() > deadline_s:
+            return f"{reason}; `journalctl -u rucket` there says more"
+        time.sleep(_PAUSE_S)
+
+
+def _shown_certificate(url: str) -> str:
+    """In PEM; empty where the handshake fails."""
+    parts = urllib.parse.urlsplit(url)
+    try:
+        address = (str(parts.hostname), parts.port or 443)
+        return ssl.get_server_certificate(address, timeout=_HEALTH_TIMEOUT_S)
+    except OSError:
+        return ""
 
 
 def _opener() -> urllib.request.OpenerDirector:

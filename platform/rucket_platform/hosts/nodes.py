@@ -6,6 +6,7 @@ import hashlib
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from rucket_platform.errors import HostUnreachable, SubstrateError, WaitTimeout
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
     from contextlib import AbstractContextManager
 
+    from rucket_platform.substrates.certificate_files import Certificate
     from rucket_platform.substrates.substrate import NodePlan
     from rucket_platform.topology import Host
 
@@ -95,18 +97,11 @@ class HostNodes:
 
         Raises:
             SubstrateError: Its host can't be reached, others of its region aren't well, or it
-                wasn't ready in time.
+                wasn't ready in time, or isn't well with a new certificate.
         """
         neighbours = _HostNeighbours(plan, self._turns)
-        shown = plan.node.certificate
-        if shown is not None:
-            ask(
-                plan.host,
-                "certify",
-                owner=plan.owner(),
-                certificate=shown.certificate,
-                key=shown.key,
-            )
+        if plan.node.certificate is not None:
+            _certify(plan, plan.node.certificate, neighbours)
         ensure_in_turn(
             plan.node,
             lambda: self.observe(plan).seen,
@@ -187,7 +182,7 @@ class _HostNeighbours:
         return self.region_lock()
 
     def stop_turns(self) -> None:
-        """No other node of the stack is stopped in its turn by this process any more."""
+        """No other node of the stack gets a turn from this process any more."""
         self._turns.stopped[self._plan.stack] = self._title()
 
     def require_health(self) -> None:
@@ -237,6 +232,28 @@ class _HostNeighbours:
             return ask(host, "settings", owner=self._plan.owner(name))
         except SubstrateError:
             return {"settings": {}, "is_ready": False}
+
+
+def _certify(plan: HostPlan, certificate: Certificate, neighbours: _HostNeighbours) -> None:
+    """Give the node its certificate; in its turn if that changes what clients are shown."""
+    lay = partial(
+        ask,
+        plan.host,
+        "certify",
+        owner=plan.owner(),
+        certificate=certificate.certificate,
+        key=certificate.key,
+        digest=plan.digest,
+        timeout_s=plan.node.start_timeout_s,
+    )
+    if not lay(has_turn=False)["needs_turn"]:
+        return
+    with neighbours.region_lock():
+        try:
+            lay(has_turn=True)
+        except SubstrateError:
+            neighbours.stop_turns()
+            raise
 
 
 def _status(found: Mapping[str, Any]) -> NodeStatus:

@@ -7,7 +7,8 @@ Which change does what:
 | region, node, s3_region, data_dir           | replacement, the old one first                  |
 | release, bind, ports, credentials, settings | in place: restart, one node of a region after   |
 |                                             | another                                         |
-| hosts, data, start_timeout_s, certificate   | in place: nothing restarts                      |
+| certificate                                 | in place: one node after another, no restart    |
+| hosts, data, start_timeout_s                | in place: nothing restarts                      |
 | status, config (found by refresh)           | in place: heal                                  |
 | its own host, where that is lost            | in place: others fill it (`host_secrets.py`)    |
 """

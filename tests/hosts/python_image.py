@@ -4,11 +4,13 @@ It stands for `python:3.11-slim`, which no test has to get from a registry.
 """
 
 import hashlib
+import io
 import json
 import platform
 import subprocess
 import sysconfig
 import tarfile
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 NAME = "python:of-this-machine"
@@ -23,33 +25,61 @@ _LINKS = {name: f"usr/{name}" for name in ("bin", "lib", "lib64")}
 
 def save_python(archive: Path) -> None:
     """Write the image of the system's Python to `archive`."""
-    program = _PYTHON.resolve()
-    modules = Path(_said(str(program), "-c", "import os; print(os.path.dirname(os.__file__))"))
-    libraries = _libraries([program, *modules.rglob("*.so")])
     layer = archive.with_name("layer.tar")
+    write_python_layer(layer)
+    save_image(archive, NAME, [layer], {})
+    layer.unlink()
+
+
+def write_python_layer(layer: Path, programs: Sequence[Path] = ()) -> None:
+    """Write the system's Python to `layer`, with further `programs`."""
+    python = _PYTHON.resolve()
+    modules = Path(_said(str(python), "-c", "import os; print(os.path.dirname(os.__file__))"))
+    write_layer(layer, [python, *programs], modules)
+    with tarfile.open(layer, "a") as file:
+        file.addfile(_link("usr/bin/python3", python.name))
+
+
+def write_layer(layer: Path, programs: Sequence[Path], *folders: Path) -> None:
+    """Write `programs` and `folders` to `layer`, with the libraries that they load."""
+    libraries = _libraries([*programs, *(path for one in folders for path in one.rglob("*.so"))])
     with tarfile.open(layer, "w", dereference=True) as file:
         for name, target in _LINKS.items():
-            link = tarfile.TarInfo(name)
-            link.type, link.linkname = tarfile.SYMTYPE, target
-            file.addfile(link)
-        for path in (program, modules, *libraries):
+            file.addfile(_link(name, target))
+        for path in (*programs, *folders, *libraries):
             file.add(path, arcname=str(path).lstrip("/"), filter=_needed)
-        link = tarfile.TarInfo("usr/bin/python3")
-        link.type, link.linkname = tarfile.SYMTYPE, program.name
-        file.addfile(link)
+
+
+def save_image(
+    archive: Path, name: str, layers: Sequence[Path], settings: Mapping[str, object]
+) -> None:
+    """Write an image to `archive`; `settings` are its `Entrypoint`, `Env`, `User` and so on."""
     config = {
-        "architecture": {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()],
+        "architecture": architecture(),
         "os": "linux",
-        "config": {},
-        "rootfs": {"type": "layers", "diff_ids": [f"sha256:{_digest(layer)}"]},
+        "config": settings,
+        "rootfs": {"type": "layers", "diff_ids": [f"sha256:{_digest(one)}" for one in layers]},
     }
-    (archive.with_name("config.json")).write_text(json.dumps(config))
-    manifest = [{"Config": "config.json", "RepoTags": [NAME], "Layers": ["layer.tar"]}]
-    archive.with_name("manifest.json").write_text(json.dumps(manifest))
+    manifest = {"Config": "config.json", "RepoTags": [name], "Layers": [one.name for one in layers]}
     with tarfile.open(archive, "w") as file:
-        for name in ("config.json", "manifest.json", "layer.tar"):
-            file.add(archive.with_name(name), arcname=name)
-            archive.with_name(name).unlink()
+        for title, document in (("config.json", config), ("manifest.json", [manifest])):
+            text = json.dumps(document).encode()
+            entry = tarfile.TarInfo(title)
+            entry.size = len(text)
+            file.addfile(entry, io.BytesIO(text))
+        for layer in layers:
+            file.add(layer, arcname=layer.name)
+
+
+def architecture() -> str:
+    """That of this machine, as container engines call it."""
+    return {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()]
+
+
+def _link(name: str, target: str) -> tarfile.TarInfo:
+    link = tarfile.TarInfo(name)
+    link.type, link.linkname = tarfile.SYMTYPE, target
+    return link
 
 
 def _libraries(programs: list[Path]) -> list[Path]:
@@ -64,7 +94,8 @@ def _libraries(programs: list[Path]) -> list[Path]:
 
 
 def _needed(entry: tarfile.TarInfo) -> tarfile.TarInfo | None:
-    return None if entry.name.endswith(("/test", "/__pycache__")) else entry
+    # Bytecode stays: in a read-only root, every start would compile the standard library.
+    return None if entry.name.endswith(("/test", ".a")) else entry
 
 
 def _digest(path: Path) -> str:

@@ -47,11 +47,13 @@ class ContextPlan:
     Attributes:
         directory: Where to lay it out; made if it isn't there.
         architecture: A key of `ARCHITECTURES`.
+        python_version: Of the base image.
     """
 
     repository: Path
     directory: Path
     architecture: str
+    python_version: tuple[int, int] = PYTHON_VERSION
 
 
 def lay_out(plan: ContextPlan, say: Callable[[str], None]) -> str:
@@ -76,17 +78,16 @@ def lay_out(plan: ContextPlan, say: Callable[[str], None]) -> str:
 
 def _install_dependencies(plan: ContextPlan, say: Callable[[str], None]) -> None:
     lock = plan.repository / "platform" / "locks" / "server.txt"
-    wanted = hashlib.sha256(
-        f"{plan.architecture} {PYTHON_VERSION} {sys.version_info[:2]}\n{lock.read_text()}".encode()
-    ).hexdigest()
+    target = f"{plan.architecture} {plan.python_version} {sys.version_info[:2]}"
+    wanted = hashlib.sha256(f"{target}\n{lock.read_text()}".encode()).hexdigest()
     stamp, site = plan.directory / _STAMP, plan.directory / "site"
     if stamp.exists() and stamp.read_text() == wanted:
         say("dependencies are there already")
         return
     say("dependencies")
     stamp.unlink(missing_ok=True)
-    install_dependencies(lock, site, ARCHITECTURES[plan.architecture], PYTHON_VERSION)
-    compile_folder(site, PYTHON_VERSION, _PLACE)
+    install_dependencies(lock, site, ARCHITECTURES[plan.architecture], plan.python_version)
+    compile_folder(site, plan.python_version, _PLACE)
     stamp.write_text(wanted)
 
 
@@ -94,4 +95,4 @@ def _install_rucket(plan: ContextPlan, source: Path) -> None:
     app = plan.directory / "app"
     install_rucket(plan.repository, app)
     shutil.copy(source / "healthcheck.py", app)
-    compile_folder(app, PYTHON_VERSION, _PLACE)
+    compile_folder(app, plan.python_version, _PLACE)

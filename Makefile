@@ -144,8 +144,16 @@ chart-test: .venv/installed ## The Helm chart: lint, and what it makes of its va
 	$(PYTEST) tests/charts
 
 .PHONY: kubernetes-test
-kubernetes-test: .venv/installed ## The chart on the Kubernetes that kubectl uses: make kubernetes-test IMAGE=REPOSITORY:TAG [VALUES=FILE]
-	@IMAGE="$(IMAGE)" VALUES="$(VALUES)" $(PYTEST) tests/kubernetes
+kubernetes-test: .venv/installed ## The chart on a local Kubernetes, with a power cut (as root); with IMAGE=REPOSITORY:TAG [VALUES=FILE] on the one that kubectl uses
+ifeq ($(origin IMAGE),command line) # a variable of the shell by that name is no leave to use kubectl's context
+	@IMAGE="$(IMAGE)" VALUES="$(VALUES)" $(PYTEST) tests/kubernetes/test_on_a_cluster.py
+else
+	@.venv/bin/python -m tests.kubernetes.local $(PYTEST) tests/kubernetes/test_power_cut.py
+endif
+
+.PHONY: kubernetes-proof
+kubernetes-proof: tools ## All tests on a local Kubernetes: more and fewer pods, full and larger volumes, regions by a stack file (as root)
+	@.venv/bin/python -m tests.kubernetes.local $(PYTEST) tests/kubernetes $(ARGS)
 
 .PHONY: chart-files
 chart-files: .venv/installed ## Renew the chart's copies of alerts and dashboards, and the manifest for clusters without Helm

@@ -1,0 +1,69 @@
+"""The images that a local Kubernetes runs, made without a container engine or a registry.
+
+Rucket's is what `platform/image/Dockerfile` says, which only copies, above this machine's Python.
+"""
+
+import json
+import re
+import shlex
+import tarfile
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from rucket_platform.image.context import ContextPlan, lay_out
+from rucket_platform.substrates.turns import locked
+from tests.deploy.project import REPOSITORY
+from tests.hosts.machines import python_of_system
+from tests.hosts.python_image import architecture, save_image, write_layer, write_python_layer
+
+RUCKET_IMAGE: Final = "localhost/rucket:test"
+SANDBOX_IMAGE: Final = "localhost/sandbox:test"
+_SLEEP: Final = Path("/usr/bin/sleep")
+# For the first line of the command `rucket`, and for the chart's pause before a pod stops.
+_PROGRAMS: Final = (Path("/usr/bin/env"), _SLEEP)
+_PATH: Final = "PATH=/usr/local/bin:/usr/bin"
+
+
+def save_images(directory: Path) -> None:
+    """Write both images to `directory`, as `NAME.image`."""
+    context = REPOSITORY / "dist" / "kubernetes"  # where dependencies stay for the next run
+    context.mkdir(parents=True, exist_ok=True)
+    plan = ContextPlan(REPOSITORY, context, architecture(), python_of_system())
+    base, own = directory / "base.tar", directory / "rucket.tar"
+    with locked(context):
+        lay_out(plan, lambda _: None)
+        settings = _follow_dockerfile(context, own)
+    write_python_layer(base, _PROGRAMS)
+    save_image(directory / "rucket.image", RUCKET_IMAGE, [base, own], settings)
+    # The process that holds a pod's namespaces has nothing to do but to be there.
+    idle = {"Entrypoint": [str(_SLEEP), "infinity"], "User": "65535:65535"}
+    write_layer(directory / "sandbox.tar", [_SLEEP])
+    save_image(directory / "sandbox.image", SANDBOX_IMAGE, [directory / "sandbox.tar"], idle)
+
+
+def _follow_dockerfile(context: Path, layer: Path) -> dict[str, object]:
+    """Write what it copies to `layer`; return the settings that a pod goes by."""
+    environment = [_PATH]
+    settings: dict[str, object] = {"Env": environment}
+    text = (context / "Dockerfile").read_text().replace("\\\n", " ")
+    with tarfile.open(layer, "w") as file:
+        for instruction, rest in re.findall(r"^([A-Z]+) (.*)$", text, re.MULTILINE):
+            assert instruction not in {"RUN", "ADD"}, f"{instruction} takes a container engine"
+            if instruction == "COPY":
+                *options, source, target = shlex.split(rest)
+                owner = options[0].removeprefix("--chown=") if options else "0:0"
+                file.add(context / source, target.lstrip("/"), filter=partial(_owned_by, owner))
+            elif instruction == "ENV":
+                environment += shlex.split(rest)
+            elif instruction == "USER":
+                settings["User"] = rest
+            elif instruction in {"ENTRYPOINT", "CMD"}:
+                settings[instruction.capitalize()] = json.loads(rest)
+    return settings
+
+
+def _owned_by(owner: str, entry: tarfile.TarInfo) -> tarfile.TarInfo:
+    entry.uid, entry.gid = map(int, owner.split(":"))
+    entry.uname = entry.gname = ""
+    return entry

@@ -1,0 +1,169 @@
+"""The chart as it is installed in a namespace, and its clients."""
+
+import base64
+import json
+import os
+import subprocess
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, closing, contextmanager
+from typing import Any, Final
+
+import boto3
+from botocore.config import Config
+from botocore.exceptions import ConnectionError as NoConnectionError
+from mypy_boto3_s3 import S3Client
+from rich.console import Console
+
+from rucket_platform.substrates.helm_releases import CHART
+from rucket_platform.tools.helm import ensure_helm
+from rucket_platform.tools.progress import Progress
+from rucket_platform.wait import wait_until
+from tests.kubernetes.commands import run
+from tests.server_process import free_ports
+
+BUCKET: Final = "kept"
+PATIENCE_S: Final = 300
+
+
+class Release:
+    """The chart, installed as `store` in a namespace.
+
+    Args:
+        namespace: Which is there.
+        image: What pods run, as REPOSITORY:TAG.
+        options: Of every `helm upgrade`.
+    """
+
+    def __init__(self, namespace: str, image: str, options: Sequence[str]) -> None:
+        self.namespace = namespace
+        self._helm = ensure_helm(Progress(Console(stderr=True)))
+        repository, _, tag = image.rpartition(":")
+        names = f"image.repository={repository},image.tag={tag},fullnameOverride=store"
+        self._options = (*options, "--set-string", names)
+
+    def helm(self, *arguments: str) -> str:
+        """Runs Helm in the namespace."""
+        return run(self._helm, *arguments, "-n", self.namespace)
+
+    def kubectl(self, *arguments: str) -> str:
+        """Runs kubectl in the namespace."""
+        return run("kubectl", "-n", self.namespace, *arguments)
+
+    def get(self, name: str) -> dict[str, Any]:
+        """An object of Kubernetes, such as `pod/store-0`."""
+        return dict(json.loads(self.kubectl("get", name, "-o", "json")))
+
+    def upgrade(self, *values: str, wait: bool = True) -> None:
+        """Installs or upgrades; with `wait`, returns once all pods are ready."""
+        command = ["upgrade", "--install", "store", str(CHART), "--timeout=10m", *self._options]
+        command += ["--wait"] if wait else []
+        self.helm(*command, *(f"--set={value}" for value in values))
+
+    def ask(self, question: str) -> dict[str, Any]:
+        """What `rucket cluster` answers in the first pod."""
+        command = ("rucket", "cluster", question, "-c", "/etc/rucket/rucket.toml", "-f", "json")
+        return dict(json.loads(self.kubectl("exec", "store-0", "-c", "rucket", "--", *command)))
+
+    def nodes(self) -> list[str]:
+        """The names of the cluster's nodes."""
+        return sorted(node["name"] for node in self.ask("list-nodes")["nodes"])
+
+    def wait_for(self, pod: str, *, is_ready: bool) -> None:
+        """Returns once Kubernetes takes `pod` for ready, or not."""
+        condition = f"--for=condition=Ready={is_ready}"
+        self.kubectl("wait", f"pod/{pod}", condition, f"--timeout={PATIENCE_S}s")
+
+    @contextmanager
+    def forwarded_client(self, pod: str) -> Iterator[S3Client]:
+        """An S3 client of one of the pods, by a port that kubectl forwards."""
+        (port,) = free_ports(1)
+        command = ["kubectl", "-n", self.namespace, "port-forward", f"pod/{pod}", f"{port}:9000"]
+        forward = subprocess.Popen(command, stdout=subprocess.DEVNULL)
+        try:
+            with self._client(f"http://127.0.0.1:{port}") as client:
+                yield client
+        finally:
+            forward.terminate()
+            forward.wait()
+
+    def client_of_service(self) -> AbstractContextManager[S3Client]:
+        """An S3 client at the address of the Service, which only a local Kubernetes lets reach."""
+        return self._client(f"http://{self.get('service/store')['spec']['clusterIP']}")
+
+    def client_of_pod(self, pod: str) -> AbstractContextManager[S3Client]:
+        """The same at the address of a pod."""
+        return self._client(f"http://{self.get(f'pod/{pod}')['status']['podIP']}:9000")
+
+    def check(self, pod: str, bodies: Mapping[str, bytes]) -> None:
+        """All objects are there, by a pod."""
+        with self.forwarded_client(pod) as client:
+            assert differing(client, bodies) == []
+
+    def last_words(self) -> str:
+        """How its pods are, and the ends of their logs."""
+        logs = ("--all-containers", "--prefix", "--ignore-errors", "--tail=30")
+        commands = (
+            ("get", "pods,pvc,events", "-o", "wide"),
+            ("logs", "--selector=app.kubernetes.io/instance=store", *logs),
+        )
+        return "".join(
+            subprocess.run(
+                ["kubectl", "--request-timeout=20s", "-n", self.namespace, *command],
+                capture_output=True,
+                text=True,
+                check=False,
+            ).stdout
+            for command in commands
+        )
+
+    @contextmanager
+    def _client(self, endpoint: str) -> Iterator[S3Client]:
+        found = self.get("secret/store")["data"]
+        keys = {name: base64.b64decode(value).decode() for name, value in found.items()}
+        with closing(s3_client(endpoint, keys["access_key"], keys["secret_key"])) as client:
+            wait_until(lambda: _answers(client), timeout_s=PATIENCE_S, what=endpoint)
+            yield client
+
+
+def s3_client(endpoint: str, key: str, secret: str, region: str = "us-east-1") -> S3Client:
+    """A client whose retries outlast the time in which Kubernetes misses a node."""
+    return boto3.client(
+        "s3",
+        endpoint_url=endpoint,
+        region_name=region,
+        aws_access_key_id=key,
+        aws_secret_access_key=secret,
+        config=Config(
+            retries={"mode": "standard", "total_max_attempts": 15},
+            connect_timeout=2,
+            read_timeout=20,
+            s3={"addressing_style": "path"},
+        ),
+    )
+
+
+def write_objects(client: S3Client, prefix: str, count: int) -> dict[str, bytes]:
+    """Write small, middling and large objects; return their bodies by their keys."""
+    bodies = {
+        f"{prefix}-{number}": os.urandom((100, 50_000, 3 << 20)[number % 3])
+        for number in range(count)
+    }
+    for key, body in bodies.items():
+        client.put_object(Bucket=BUCKET, Key=key, Body=body)
+    return bodies
+
+
+def differing(client: S3Client, bodies: Mapping[str, bytes]) -> list[str]:
+    """The keys of the objects that have another body."""
+    return [
+        key
+        for key, body in bodies.items()
+        if client.get_object(Bucket=BUCKET, Key=key)["Body"].read() != body
+    ]
+
+
+def _answers(client: S3Client) -> bool:
+    try:
+        return bool(client.list_buckets())
+    except NoConnectionError:
+        return False

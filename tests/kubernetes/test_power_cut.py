@@ -1,0 +1,85 @@
+"""The short test of the chart on a local Kubernetes: `make kubernetes-test`."""
+
+import os
+from concurrent.futures import ThreadPoolExecutor
+from itertools import count
+from threading import Event
+
+import pytest
+from mypy_boto3_s3 import S3Client
+
+from rucket_platform.wait import wait_until
+from tests.kubernetes.cluster import Cluster
+from tests.kubernetes.release import BUCKET, PATIENCE_S, Release, differing, write_objects
+
+PODS = ("store-0", "store-1", "store-2")
+
+
+@pytest.mark.timeout(900)
+def test_a_power_cut_of_the_leader_loses_nothing(cluster: Cluster, release: Release) -> None:
+    """A client writes through it, the others serve meanwhile, and the pod comes back by itself."""
+    release.upgrade("persistence.size=5Gi")
+    places = {pod: release.get(f"pod/{pod}")["spec"]["nodeName"] for pod in PODS}
+    assert len(set(places.values())) == len(PODS)
+
+    with release.client_of_service() as client:
+        client.create_bucket(Bucket=BUCKET)
+        bodies = write_objects(client, "before", 9)
+        leader = _leader(release)
+        node = cluster.node(places[leader])
+        written: dict[str, bytes] = {}
+        enough = Event()
+        with ThreadPoolExecutor(1) as pool:
+            writer = pool.submit(_keep_writing, client, written, enough)
+
+            def wait_for_writes() -> None:
+                goal = len(written) + 10
+                wait_until(
+                    lambda: len(written) >= goal or writer.done(),
+                    timeout_s=PATIENCE_S,
+                    what="writes to be acknowledged",
+                )
+
+            try:
+                wait_for_writes()
+                cluster.cut_power(node)
+                wait_for_writes()
+            finally:
+                enough.set()
+            writer.result()
+        bodies |= written
+        release.wait_for(leader, is_ready=False)
+        bodies |= write_objects(client, "meanwhile", 9)
+        assert differing(client, bodies) == []
+
+    node.switch_on()
+    wait_until(lambda: _has_restarted(release, leader), timeout_s=PATIENCE_S, what=leader)
+    release.wait_for(leader, is_ready=True)
+    with release.client_of_pod(leader) as client:
+        assert differing(client, bodies) == []
+
+
+def _leader(release: Release) -> str:
+    found: list[str | None] = []
+
+    def is_known() -> bool:
+        found.append(release.ask("status")["leader"])
+        return bool(found[-1])
+
+    wait_until(is_known, timeout_s=PATIENCE_S, what="a leader")
+    return str(found[-1])
+
+
+def _keep_writing(client: S3Client, written: dict[str, bytes], enough: Event) -> None:
+    for number in count():
+        if enough.is_set():
+            return
+        key, body = f"during-{number}", os.urandom(20_000)
+        client.put_object(Bucket=BUCKET, Key=key, Body=body)
+        written[key] = body
+
+
+def _has_restarted(release: Release, pod: str) -> bool:
+    """A kubelet that starts may first report a pod as it was before."""
+    (server,) = release.get(f"pod/{pod}")["status"]["containerStatuses"]
+    return bool(server["restartCount"] and server["ready"])

@@ -26,6 +26,8 @@ GATEWAY: Final = "10.230.0.1"
 PODS: Final = "10.231.0.0/16"
 
 _PATIENCE_S: Final = 120.0
+# By default a cgroup gets the CPU time of one process, on which pods starve on a busy machine.
+_PROCESSES_OF_PODS: Final = 10
 # XFS_IOC_GOINGDOWN with XFS_FSOP_GOING_FLAGS_NOLOGFLUSH: nothing more reaches the disk.
 _SHUT_DOWN: Final = (0x8004587D, struct.pack("I", 2))
 _CONTAINERD: Final = """version = 2
@@ -204,4 +206,7 @@ def _make_cgroup(node: str) -> Path:
                 controllers = (group / "cgroup.controllers").read_text().split()
                 handed_down = " ".join(f"+{name}" for name in controllers)
                 (group / "cgroup.subtree_control").write_text(handed_down)
+        for name, of_one_process in (("cpu.shares", 1024), ("cpu.weight", 100)):
+            if (weight := hierarchy / branch.parent / name).exists():
+                weight.write_text(str(of_one_process * _PROCESSES_OF_PODS))
     return branch

@@ -37,6 +37,11 @@ jobs:
           go-version-file: platform/tools/pulumi/go.mod
           cache: false
       - run: sudo apt-get update --quiet=2 && sudo apt-get install --yes --quiet=2 xfsprogs systemd-container openssh-server strace
+      # The machine has containerd and runc already, of Docker.
+      - run: sudo apt-get install --yes --quiet=2 containernetworking-plugins
+        if: contains(inputs.command, 'kubernetes')
+      - uses: mamba-org/setup-micromamba@v2
+        if: contains(inputs.command, 'kubernetes')
       # As root, like .ci/run: some tests and faults mount file systems.
       - run: sudo --preserve-env env "PATH=$PATH" ${{ inputs.command }}
       - uses: actions/upload-artifact@v6

@@ -35,6 +35,9 @@ jobs:
           - name: hosts
             command: make hosts-test
             minutes: 20
+          - name: Kubernetes
+            command: make kubernetes-test
+            minutes: 20
           - name: conformance
             command: make conformance SUITE=https://github.com/ceph/s3-tests ARGS="--every 8 --expectations conformance/expectations/d1.toml"
             minutes: 20

@@ -9,6 +9,7 @@ maintenance   the collection of garbage over the same three, the scrubber, check
 from __future__ import annotations
 
 import hashlib
+import ipaddress
 import math
 from dataclasses import dataclass
 from functools import partial
@@ -610,6 +611,7 @@ def _service_settings(settings: Settings, directory: DataDirectory, now_ms: int)
         version=VERSION,
         node_id=directory.read_identity().node_id,
         started_at_ms=now_ms,
+        admin_networks=tuple(map(ipaddress.ip_network, settings.server.admin_networks)),
         body_size_bytes_max=settings.server.max_body_size_bytes,
         requests_in_flight_max=settings.server.requests_in_flight_max,
         body_idle_timeout_s=settings.server.body_idle_timeout_s,

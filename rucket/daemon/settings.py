@@ -8,6 +8,7 @@ environment. Secrets are ``SecretStr``: they print as stars.
 from __future__ import annotations
 
 import hashlib
+import ipaddress
 import os
 import re
 from pathlib import Path
@@ -74,6 +75,13 @@ def _domain(text: str) -> str:
 
 
 Domains = tuple[Annotated[str, AfterValidator(_domain)], ...]
+
+
+def _network(text: str) -> str:
+    try:
+        return str(ipaddress.ip_network(text))
+    except ValueError as error:
+        raise ValueError(f"{error}; write a network as 10.0.0.0/8, or one address") from error
 
 
 def _public_url(text: str) -> str:
@@ -146,7 +154,7 @@ class ServerSettings(Section):
     Obeyed by the supervisor: bind (probed), workers, shutdown_timeout_s. By every gateway process:
     bind, tls_cert, tls_key, max_connections, max_header_size_bytes, header_timeout_s,
     body_idle_timeout_s (its HTTP server); region, domains, custom_domains, website_domains,
-    custom_website_domains, public_url, body_idle_timeout_s, body_bytes_per_s_min,
+    custom_website_domains, public_url, admin_networks, body_idle_timeout_s, body_bytes_per_s_min,
     requests_in_flight_max, max_body_size_bytes, aws_bucket_defaults (its `ServiceSettings`);
     body_memory_bytes_max (its `UploadMemory`).
 
@@ -166,6 +174,8 @@ class ServerSettings(Section):
         public_url: URL of the server behind a proxy that ends TLS, such as
             ``https://s3.example.com``, for addresses in answers. Not needed if the proxy sends
             ``X-Forwarded-Proto``.
+        admin_networks: networks from which the admin API may be used, such as ``10.0.0.0/8``; other
+            clients get 403. Empty: all. A proxy counts with its own address.
         shutdown_timeout_s: duration of a shutdown at most; then open requests are cut off.
         max_connections: open connections per worker, TLS handshakes included; further ones are
             answered 503 SlowDown and closed.
@@ -198,6 +208,7 @@ class ServerSettings(Section):
     website_domains: Domains = ("s3-website.localhost",)
     custom_website_domains: Domains = ()
     public_url: Annotated[str, AfterValidator(_public_url)] = ""
+    admin_networks: tuple[Annotated[str, AfterValidator(_network)], ...] = ()
     shutdown_timeout_s: float = Field(default=15.0, ge=1, le=3600)
     max_connections: int = Field(default=4096, ge=1, le=1_000_000)
     max_header_size_bytes: int = Field(default=64 * 1024, ge=8 * 1024, le=1024 * 1024)

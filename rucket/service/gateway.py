@@ -13,6 +13,7 @@ from rucket.service.upload_memory import UploadMemory
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
+    from ipaddress import IPv4Network, IPv6Network
 
     from rucket.ports.blobs import Blobs
     from rucket.ports.clock import Clock
@@ -85,6 +86,7 @@ class ServiceSettings:
         signing_regions: the regions that signatures may be scoped to: the own one first, blanks
             between.
         region_rank: of the own region, in ids of commands; None where there are no others.
+        admin_networks: from which the admin API may be used; empty: all.
     """
 
     region: str
@@ -107,6 +109,7 @@ class ServiceSettings:
     other_regions: tuple[str, ...] = ()
     signing_regions: str = ""
     region_rank: int | None = None
+    admin_networks: tuple[IPv4Network | IPv6Network, ...] = ()
     archive_classes: frozenset[str] = frozenset()
     restore_s: float = 0.0
     replication_targets: Mapping[str, frozenset[str]] = field(default_factory=dict)

@@ -9,7 +9,9 @@ runs; it hands over the whole, verified body. Errors are
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import UTC, datetime
+from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -17,7 +19,7 @@ from starlette.applications import Starlette
 from starlette.responses import Response
 from starlette.routing import Route
 
-from rucket.model.errors import InvalidArgument, MethodNotAllowed, S3Error
+from rucket.model.errors import AccessDenied, InvalidArgument, MethodNotAllowed, S3Error
 from rucket.service import (
     bucket_administration,
     cluster_administration,
@@ -36,6 +38,9 @@ from rucket.wire.operation import S3Response
 from rucket.wire.policy_simulation import Simulation, simulate
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from ipaddress import IPv4Network, IPv6Network
+
     from starlette.requests import Request
 
     from rucket.ports.asgi import Message, Scope
@@ -339,6 +344,31 @@ class AdminApi:
             self._gateway, request.path_params["name"], request.path_params["access_key_id"]
         )
         return Response(status_code=204)
+
+
+def require_network(remote: str, networks: Sequence[IPv4Network | IPv6Network]) -> None:
+    """Refuses a client outside of `networks`, if there are any. It comes before authentication, so
+    that keys can't be tried from there.
+
+    Args:
+        remote: the client's host and port.
+
+    Raises:
+        AccessDenied: it is outside, or has no address.
+    """
+    if not networks:
+        return
+    host = remote.rpartition(":")[0]
+    with suppress(ValueError):
+        address = ip_address(host)
+        # A server of both versions sees an IPv4 client in this form.
+        address = getattr(address, "ipv4_mapped", None) or address
+        if any(address in network for network in networks):
+            return
+    raise AccessDenied(
+        f"The admin API doesn't answer {host}: ask from one of server.admin_networks, or add this "
+        "address there."
+    )
 
 
 def error_response(error: S3Error) -> S3Response:

@@ -367,6 +367,7 @@ class _S3Application:
 
     async def _administer(self, exchange: Exchange) -> S3Response:
         """The admin API: root only, and its own form of errors."""
+        admin.require_network(exchange.remote, self._gateway.settings.admin_networks)
         headers = exchange.headers
         signed = SignedRequest(exchange.method, exchange.raw_path, exchange.raw_query, headers)
         authenticated = authenticate(self._gateway, signed, exchange.received_ms)

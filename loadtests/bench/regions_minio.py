@@ -35,9 +35,18 @@ class MinioServer:
         folder: its own.
         secret: of its root user.
         drive_count: folders in place of drives; objects are erasure coded over several.
+        command_prefix: runs its command, and becomes that process.
     """
 
-    def __init__(self, program: Path, folder: Path, secret: str, drive_count: int = 1) -> None:
+    def __init__(
+        self,
+        program: Path,
+        folder: Path,
+        secret: str,
+        drive_count: int = 1,
+        command_prefix: tuple[str, ...] = (),
+    ) -> None:
+        self._command_prefix = command_prefix
         self._program = program
         self._folder = folder
         self._drives = [folder / f"drive-{number + 1}" for number in range(drive_count)]
@@ -71,11 +80,12 @@ class MinioServer:
             # It refuses several folders on the system's drive: that one is smaller than this.
             "MINIO_ROOTDRIVE_THRESHOLD_SIZE": "1",
         }
+        command = [str(self._program), "server", *map(str, self._drives), "--address", address]
         log = self._folder / "server.log"
         try:
             with log.open("ab") as output:
                 self._process = subprocess.Popen(
-                    [str(self._program), "server", *map(str, self._drives), "--address", address],
+                    [*self._command_prefix, *command],
                     stdin=subprocess.DEVNULL,
                     stdout=output,
                     stderr=output,
@@ -114,13 +124,15 @@ class MinioServer:
 
 
 @contextmanager
-def minio_server(folder: Path, program: Path, drive_count: int) -> Iterator[MinioServer]:
+def minio_server(
+    folder: Path, program: Path, drive_count: int, command_prefix: tuple[str, ...] = ()
+) -> Iterator[MinioServer]:
     """A server that runs, of a MinIO that is there already; ended when the context ends.
 
     Raises:
         EndpointError: The program can't be run.
     """
-    server = MinioServer(program, folder, secrets.token_hex(16), drive_count)
+    server = MinioServer(program, folder, secrets.token_hex(16), drive_count, command_prefix)
     try:
         server.start()
         yield server

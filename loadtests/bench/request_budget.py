@@ -13,16 +13,17 @@ import tempfile
 import time
 from bisect import bisect
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
-from contextlib import ExitStack
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from rich.console import Console
 
 from loadtests.bench.cluster_members import FOLLOWER, LEADER, Members
-from loadtests.bench.endpoints import EndpointError
+from loadtests.bench.cluster_throughput import DRIVE_COUNT
+from loadtests.bench.endpoints import Endpoint, EndpointError
 from loadtests.bench.http_load import LoadError, Request, Script, run_scripts
+from loadtests.bench.regions_minio import minio_server
 from loadtests.bench.request_limits import Limits, exceeded, read_limits, write_limits
 from loadtests.bench.store import Store, body_of
 from loadtests.bench.system_calls import SENDING, SYNCING, WAITING, SystemCall, Way, read_calls
@@ -45,6 +46,7 @@ SYNCS, WRITTEN = "syncs", "bytes sent and written"
 COLUMNS = (CALLS, Way.PROCESS, Way.NODE, SYNCS, WRITTEN)
 GATED = (CALLS, Way.PROCESS, Way.NODE, SYNCS)
 ALL = "all"
+PEER = f"MinIO with {DRIVE_COUNT} drives"
 
 Budget = dict[str, dict[str, dict[str, int]]]
 """By request, then by process, then by column."""
@@ -67,6 +69,9 @@ def _run(options: argparse.Namespace) -> int:
     console = Console(width=None if sys.stdout.isatty() else 160)
     try:
         budget = measure(options.requests, options.data_dir)
+        if options.minio is not None:
+            peer = measure_minio(options.minio, options.requests, options.data_dir)
+            budget = {kind: {**own, PEER: peer[kind][ALL]} for kind, own in budget.items()}
     except (EndpointError, LoadError) as error:
         Console(stderr=True).print(error, markup=False, highlight=False)
         return ExitCode.UNJUDGED
@@ -106,21 +111,45 @@ def measure(request_count: int, data_dir: Path | None) -> Budget:
             asked, leader = members.find(FOLLOWER), members.find(LEADER)
             ports = [server.plan.settings.port for server in cluster.servers]
             endpoint = replace(members.endpoint(), port=ports[asked], other_ports=())
-            store = Store(endpoint)
-            store.open()
-            run_scripts(endpoint, [_requests(store, WARM_UP_COUNT, [])], SECONDS_MAX)
-            moments: list[Moment] = []
-            run_scripts(endpoint, [_requests(store, request_count, moments)], SECONDS_MAX)
+            moments = _ask(endpoint, request_count)
             threads: dict[int, str] = {}
             third = next(iter(set(range(NODE_COUNT)) - {asked, leader}))
             for node, number in (("asked", asked), ("leader", leader), ("third", third)):
                 for role in (Role.GATEWAY, Role.NODE):
                     for process in processes_of(members.targets[number].pids[0], role):
                         threads |= dict.fromkeys(_threads(process.pid), f"{node}: {role}")
-        with ExitStack() as files:
-            lines = [files.enter_context(path.open(errors="replace")) for path in outputs]
-            calls = [call for each in lines for call in read_calls(each)]
-        return count(calls, moments, threads, endpoint.port)
+        return count(_calls_in(outputs), moments, threads, endpoint.port)
+
+
+def measure_minio(program: Path, request_count: int, data_dir: Path | None) -> Budget:
+    """The same for a MinIO server with folders as drives.
+
+    Raises:
+        EndpointError: It can't be run.
+        LoadError: A request failed.
+    """
+    with tempfile.TemporaryDirectory(prefix="rucket-budget-", dir=data_dir) as name:
+        output = Path(name) / "calls"
+        with minio_server(Path(name) / "minio", program, DRIVE_COUNT, _traced(output)) as server:
+            moments = _ask(server.endpoint, request_count)
+            threads = dict.fromkeys(_threads(server.pid), PEER)
+        return count(_calls_in([output]), moments, threads, server.endpoint.port)
+
+
+def _ask(endpoint: Endpoint, request_count: int) -> list[Moment]:
+    """Send all requests, after a warm-up; when each began."""
+    store = Store(endpoint)
+    store.open()
+    run_scripts(endpoint, [_requests(store, WARM_UP_COUNT, [])], SECONDS_MAX)
+    moments: list[Moment] = []
+    run_scripts(endpoint, [_requests(store, request_count, moments)], SECONDS_MAX)
+    return moments
+
+
+def _calls_in(outputs: Sequence[Path]) -> Iterator[SystemCall]:
+    for path in outputs:
+        with path.open(errors="replace") as lines:
+            yield from read_calls(lines)
 
 
 def totals(budget: Budget) -> Limits:
@@ -214,6 +243,9 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument(
         "--most", type=Path, metavar="FILE", help="fail if a count exceeds that in FILE"
+    )
+    parser.add_argument(
+        "--minio", type=Path, metavar="FILE", help="a MinIO server whose calls are counted as well"
     )
     parser.add_argument("--write", type=Path, metavar="FILE", help="write the counts to FILE")
     parser.add_argument(

@@ -16,9 +16,13 @@ from enum import StrEnum
 
 SENDING = frozenset({"write", "writev", "send", "sendto", "sendmsg", "sendfile"})
 SYNCING = frozenset({"fsync", "fdatasync", "sync_file_range", "syncfs"})
-WAITING = ("futex", "poll", "epoll_pwait", "epoll_wait", "sched_yield", "getpid", "getrusage")
+WAITING = (
+    *("futex", "poll", "epoll_pwait", "epoll_wait", "sched_yield", "getpid", "getrusage"),
+    *("nanosleep", "tgkill", "rt_sigreturn"),
+)
 """Calls that wait, for each other or for something to do: their number depends on the other load of
-the machine, as does that of calls by which Python 3.11 and the event loop look around.
+the machine, as does that of calls by which Python 3.11, the event loop and Go's scheduler
+look around.
 """
 
 _LINE = re.compile(r"(\d+) +(\d+\.\d+) (?:<\.\.\. (\w+) resumed>|(\w+)\()(.*)")

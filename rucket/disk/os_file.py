@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 
 _NO_ROOM = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 _BUFFERS_PER_CALL_MAX = 512  # below IOV_MAX
+_CAN_ASK_CACHE = hasattr(os, "RWF_NOWAIT")  # not in a Python built for old systems, as conda's is
 
 
 class device_errors:  # noqa: N801 - used like the context managers of contextlib
@@ -122,6 +123,8 @@ class OsFile(File):
 
     @override
     def read_cached_at(self, offset: int, size_bytes: int) -> Buffer | None:
+        if not _CAN_ASK_CACHE:
+            return None
         data = self._read_buffers.take(size_bytes)
         try:
             count = os.preadv(self._descriptor, [data], offset, os.RWF_NOWAIT)

@@ -21,6 +21,8 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from rucket.observe.memory_file import create_memory_file
+
 if TYPE_CHECKING:
     from rucket.ports.clock import Clock
 
@@ -152,7 +154,7 @@ def _context(protocol: int, authority: x509.Certificate, shown: bytes) -> ssl.SS
     context.verify_mode = ssl.CERT_REQUIRED
     context.load_verify_locations(cadata=authority.public_bytes(_PEM).decode())
     # It reads files only, and a secret must not lie on a disk.
-    descriptor = os.memfd_create("member", os.MFD_CLOEXEC)
+    descriptor = create_memory_file("member")
     try:
         os.write(descriptor, shown)
         context.load_cert_chain(f"/proc/self/fd/{descriptor}")

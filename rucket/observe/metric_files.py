@@ -15,6 +15,7 @@ from typing import Final
 from prometheus_client import values
 from prometheus_client.mmap_dict import MmapedDict
 
+from rucket.observe.memory_file import create_memory_file
 from rucket.observe.metric_factory import gauge
 
 _ENVIRONMENT_VARIABLE: Final = "PROMETHEUS_MULTIPROC_DIR"
@@ -67,7 +68,7 @@ def _allocate(filename: str, size_bytes: int) -> None:
 def _unkept(error: OSError) -> str:
     """The path of a new file in memory, which lives as long as this process."""
     _logger.warning("metrics of this process can't be kept: %s", error)
-    return f"/proc/self/fd/{os.memfd_create('metrics')}"
+    return f"/proc/self/fd/{create_memory_file('metrics')}"
 
 
 def join_metric_files(directory: str, name: str, role: str) -> None:

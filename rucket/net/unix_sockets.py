@@ -11,8 +11,9 @@ import asyncio
 import os
 import socket
 import struct
+import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from typing_extensions import override
 
@@ -24,6 +25,8 @@ if TYPE_CHECKING:
 
 _PEER_CREDENTIALS = struct.Struct("3i")
 _BACKLOG = 64
+_NO_CLEANUP: dict[str, Any] = {"cleanup_socket": False} if sys.version_info >= (3, 13) else {}
+"""Else the event loop looks the socket up by its name, whose descriptor is closed by then."""
 
 
 class UnixSockets(Transport):
@@ -59,7 +62,7 @@ class UnixSockets(Transport):
 
         listening = _bind(endpoint)
         return await loop.create_unix_server(
-            lambda: FramedConnection(connected), sock=listening, backlog=_BACKLOG
+            lambda: FramedConnection(connected), sock=listening, backlog=_BACKLOG, **_NO_CLEANUP
         )
 
 

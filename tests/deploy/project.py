@@ -12,7 +12,6 @@ import sys
 import tomllib
 from collections.abc import Mapping
 from contextlib import closing
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -26,6 +25,7 @@ from mypy_boto3_s3 import S3Client
 
 from rucket_platform.clients.container_engine import connect_engine
 from tests.server_process import free_port_pair, free_ports
+from tests.terminal import Answer, Terminal
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 STACK = "test"
@@ -47,19 +47,6 @@ Topology = dict[str, Any]
 _opened_clients: list[S3Client] = []
 
 
-@dataclass(frozen=True, slots=True)
-class Answer:
-    """What a command said."""
-
-    code: int
-    out: str
-    err: str
-
-    @property
-    def all(self) -> str:
-        return self.out + self.err
-
-
 class Project:
     """A Pulumi project in `directory`."""
 
@@ -73,6 +60,7 @@ class Project:
         # Pulumi.yaml finds the provider and the interpreter relative to itself.
         (directory / "platform").symlink_to(REPOSITORY / "platform")
         (directory / ".venv").symlink_to(Path(sys.executable).parent.parent)
+        (directory / "Makefile").symlink_to(REPOSITORY / "Makefile")
 
     def declare(self, topology: Topology) -> None:
         """Write the stack file."""
@@ -110,6 +98,12 @@ class Project:
         answer = _run(command, self.directory, self.environment(extra), timeout_s)
         assert answer.code == expect, answer.all
         return answer
+
+    def terminal(
+        self, extra: Mapping[str, str] | None = None, examples: Mapping[str, str] | None = None
+    ) -> Terminal:
+        """A shell in the project's directory, where `make` means this stack."""
+        return Terminal(self.directory, {**self.environment(extra), "STACK": STACK}, examples)
 
     def pulumi(self, *arguments: str, expect: int = 0) -> Answer:
         """Type `pulumi …` in `infra/`, as the manual says."""

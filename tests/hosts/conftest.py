@@ -14,8 +14,9 @@ from mypy_boto3_s3 import S3Client
 
 from rucket_platform.errors import WaitTimeout
 from rucket_platform.hosts.release import build_archive, release_name
-from tests.deploy.project import REPOSITORY, STACK, Answer, Project, s3_client
+from tests.deploy.project import REPOSITORY, STACK, Project, s3_client
 from tests.hosts.machines import Machines, missing_programs, python_of_system
+from tests.terminal import Answer
 
 # Three machines start their servers on the cores of this one.
 COMMAND_TIMEOUT_S = 400.0

@@ -1,0 +1,87 @@
+"""The commands of the pages on deployment, and those that tests type.
+
+`python -m tests.manual_commands` lists the commands that no test types.
+"""
+
+import ast
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+from tests.markdown_text import BLOCK, prose
+
+_TESTS: Final = Path(__file__).parent
+_PAGES: Final = sorted((_TESTS.parent / "docs" / "operations").glob("deploy*.md"))
+_COMMAND: Final = re.compile(
+    r"(?:[A-Z_]+=\S+ )*"
+    r"(?:apt|aws|docker|eval|helm|journalctl|kubectl|make|podman|pulumi|python|rucket|ssh|sudo"
+    r"|systemctl) .*"
+)
+
+EXEMPT: Final = {
+    # Targets that run tests themselves
+    "make chart-test": "CI runs it",
+    "make kubernetes-test": "CI runs it",
+    "make kubernetes-proof": "it runs the tests that type the others",
+    "make kubernetes-test IMAGE=REPOSITORY:TAG": "it runs a test of `make kubernetes-proof`",
+    # The internet
+    "docker pull python:3.11-slim": "takes a registry",
+    "apt install prometheus": "takes a mirror of Debian",
+    # AWS
+    ".venv/bin/pip install -r infra/aws/requirements.txt": "changes the tests' own environment",
+    "(cd infra/aws && pulumi plugin install)": "downloads the provider for AWS",
+    "make up STACK=aws": "takes an account of AWS; the program is tested on Pulumi's mocks",
+    "make status STACK=aws": "takes an account of AWS",
+    "make down STACK=aws": "takes an account of AWS",
+    "sudo resize2fs $(findmnt -no SOURCE /mnt/rucket)": "takes a volume of AWS",
+}
+"""Commands that no test can type, each with the reason."""
+
+
+def shown() -> list[tuple[str, str]]:
+    """Pages and their commands: the lines of blocks, and what begins with a program in the text."""
+    found = []
+    for page in _PAGES:
+        text = page.read_text()
+        blocks = "".join(block for _, language, block in BLOCK.findall(text) if language == "sh")
+        lines = [line.split(" # ")[0] for line in blocks.replace("\\\n", " ").splitlines()]
+        spans = filter(_COMMAND.fullmatch, re.findall(r"`([^`]+)`", prose(text).replace("\n", " ")))
+        found += [(page.name, " ".join(command.split())) for command in (*lines, *spans)]
+    return list(dict.fromkeys(found))
+
+
+def untyped() -> list[tuple[str, str]]:
+    """Those of `shown` that are neither exempt nor typed.
+
+    A page may leave out arguments, as in `kubectl drain`: its words count, in their order.
+    """
+    typed = [command.split() for command in _typed()]
+    return [
+        (page, command)
+        for page, command in shown()
+        if command not in EXEMPT and not any(_is_among(command.split(), one) for one in typed)
+    ]
+
+
+def _is_among(words: list[str], typed: list[str]) -> bool:
+    rest = iter(typed)
+    return all(word in rest for word in words)
+
+
+def _typed() -> Iterator[str]:
+    for file in _TESTS.rglob("*.py"):
+        source = file.read_text()
+        for node in ast.walk(ast.parse(source)) if ".type(" in source else ():
+            match node:
+                case ast.Call(ast.Attribute(attr="type"), [ast.Constant(str(command)), *_]):
+                    yield command
+                case ast.Call(ast.Attribute(attr="type"), [ast.JoinedStr(parts), *_]):
+                    yield "".join(
+                        str(part.value) if isinstance(part, ast.Constant) else "…" for part in parts
+                    )
+
+
+if __name__ == "__main__":
+    for page_name, text in untyped():
+        print(f"{page_name}: {text}")

@@ -67,6 +67,7 @@ _MAINTENANCE_EPILOG = """\b
 """
 
 _FINISH_EPILOG = """\b
+  rucket cluster finish-upgrade --dry-run
   rucket cluster finish-upgrade
 """
 
@@ -246,15 +247,23 @@ def finish_upgrade(
     endpoint: EndpointOption = None,
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
+    *,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Show whether it can be finished, and change nothing.")
+    ] = False,
 ) -> None:
     """Have the release that all nodes run write its own formats; single servers have it, too.
 
     Until then the release before can be used again, and afterwards it can't. Only needed with
     storage.finish_upgrades set to manual.
     """
-    answer = connect(endpoint, config).request("POST", "upgrade", prefix=CLUSTER_PREFIX)
+    method = "GET" if dry_run else "POST"
+    answer = connect(endpoint, config).request(method, "upgrade", prefix=CLUSTER_PREFIX)
     end_with_json(answer, output)
-    typer.echo(f"the upgrade is finished; cluster version {answer['cluster_version']}")
+    if answer["is_finished"]:
+        typer.echo(f"the upgrade is finished; cluster version {answer['cluster_version']}")
+    else:
+        typer.echo(f"the upgrade isn't finished: {answer['hindrance'] or 'nothing hinders it'}")
 
 
 @app.command(epilog=_LOCATE_EPILOG)

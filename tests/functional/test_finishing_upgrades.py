@@ -63,10 +63,11 @@ def run_release(server: RucketProcess, source: Path | None, **environment: str) 
         server.environment["PYTHONPATH"] = str(source)
 
 
-def finish(server: RucketProcess) -> subprocess.CompletedProcess[str]:
+def finish(server: RucketProcess, *options: str) -> subprocess.CompletedProcess[str]:
     """Runs `rucket cluster finish-upgrade`."""
     keys = {"RUCKET_ACCESS_KEY": ROOT.access_key, "RUCKET_SECRET_KEY": ROOT.secret_key}
-    return run_rucket("cluster", "finish-upgrade", "-e", server.endpoint, environment=keys)
+    command = ("cluster", "finish-upgrade", "-e", server.endpoint, *options)
+    return run_rucket(*command, environment=keys)
 
 
 def put_objects(client: S3Client, prefix: str) -> dict[str, bytes]:
@@ -108,6 +109,7 @@ def test_a_server_goes_back_to_the_release_before_until_its_upgrade_is_finished(
     run_release(server, new, **BY_HAND)
     with server:
         region = RegionOutputs("eu", (server.endpoint,), (), *_SIGNED_AS)
+        assert "isn't finished: nothing hinders it" in finish(server, "--dry-run").stdout
         assert unfinished_regions([region]) == ["eu"]
         assert list(finish_upgrades([region])) == ["eu: the upgrade is finished"]
         assert unfinished_regions([region]) == []

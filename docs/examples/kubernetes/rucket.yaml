@@ -72,6 +72,7 @@ data:
     
     [storage]
     data_dir = "/data"
+    finish_upgrades = "manual"
     
   prepare_pod.py: |
     """Runs before the server of each pod of a cluster.
@@ -258,6 +259,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+  annotations:
+    checksum/pod: 84c4f5c18c23fc9eac0c62be3da849ea5b7ec1354a6821e078e50ca53a4c6c5c
 spec:
   replicas: 3
   serviceName: rucket-headless
@@ -273,7 +276,7 @@ spec:
         app.kubernetes.io/name: rucket
         app.kubernetes.io/instance: rucket
       annotations:
-        checksum/settings: d3fba0efa983a9c2fab5a1191d4fad66865cf440ddf32af7d730034520e322ff
+        checksum/settings: de46c1ffe064ba8173a273a2922f09d5e4e8ccf04dc82c1d9cc7cb6f218de84c
         checksum/credentials: e0da8a1bc4a0eef9773284a300677fe950526fea159b3c12d2e141ee23f16917
     spec:
       serviceAccountName: rucket
@@ -308,6 +311,7 @@ spec:
           image: rucket:0.2.0
           imagePullPolicy: IfNotPresent
           command: [python3, /config/prepare_pod.py]
+          terminationMessagePolicy: FallbackToLogsOnError
           securityContext:
             allowPrivilegeEscalation: false
             capabilities:
@@ -332,6 +336,7 @@ spec:
         - name: rucket
           image: rucket:0.2.0
           imagePullPolicy: IfNotPresent
+          terminationMessagePolicy: FallbackToLogsOnError
           securityContext:
             allowPrivilegeEscalation: false
             capabilities:

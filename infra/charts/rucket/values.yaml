@@ -125,6 +125,10 @@ resources: {}
 #  requests: {cpu: "1", memory: 1Gi}
 #  limits: {memory: 4Gi}
 
+# An upgrade that restarts pods is refused while another pod isn't ready; `true` lets it go on, as when the
+# upgrade is what mends that pod. The cluster may be without a quorum meanwhile.
+allowUnreadyPods: false
+
 podDisruptionBudget:
   enabled: true
   maxUnavailable: 1

@@ -68,7 +68,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- define "rucket.settings" -}}
 {{- $settings := dict
   "server" (dict "bind" "0.0.0.0:9000" "region" .Values.region)
-  "storage" (dict "data_dir" "/data")
+  "storage" (dict "data_dir" "/data" "finish_upgrades" "manual")
   "metrics" (dict "bind" "0.0.0.0" "port" 9001)
   "logging" (dict "format" "json") -}}
 {{- if gt (int .Values.replicaCount) 1 -}}

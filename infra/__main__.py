@@ -5,12 +5,14 @@ from __future__ import annotations
 import json
 import os
 import sys
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pulumi
 
 from rucket_platform.components.deployment import Deployment, DeploymentArgs
+from rucket_platform.components.kubernetes_region import IMAGE
 from rucket_platform.errors import TopologyError
 from rucket_platform.hosts.release import RELEASE, release_name
 from rucket_platform.settings_file.stack_config import read_topology
@@ -26,7 +28,8 @@ def stack_topology() -> Topology:
     text = pulumi.runtime.config.get_config("rucket:topology")
     if text is None:
         raise TopologyError("rucket:topology", f"is missing in Pulumi.{pulumi.get_stack()}.yaml")
-    return read_topology(json.loads(text))
+    topology = read_topology(json.loads(text))
+    return replace(topology, image=os.environ.get(IMAGE) or topology.image)
 
 
 def _release() -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 import pulumi
 
@@ -23,6 +23,9 @@ if TYPE_CHECKING:
 
     from rucket_platform import topology
     from rucket_platform.components.host_region import HostsArgs
+
+IMAGE: Final = "RUCKET_PODS_IMAGE"
+"""The variable by which `make rollback` names another image than the stack file does."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,6 +46,11 @@ class KubernetesRegion(Region):
 
     _args: KubernetesRegionArgs
 
+    def _place(self) -> dict[str, Any]:
+        pods = self._pods
+        context = {} if pods.context is None else {"context": pods.context}
+        return {"kubernetes": {"namespace": pods.namespace, **context}}
+
     def _credentials_args(self) -> CredentialsArgs:
         pods = self._pods
         names = [f"{self._name}-{number}" for number in range(pods.replicas)]
@@ -58,6 +66,8 @@ class KubernetesRegion(Region):
             endpoint=pods.endpoint or f"http://{args.region.name}.{pods.namespace}.svc",
             values=pulumi.Output.from_input(merged(self._values(), pods.values)),
             start_timeout_s=args.start_timeout_s,
+            stack=None if args.hosts is None else args.hosts.stack,
+            image=args.image,
         )
         return [HelmRelease(f"{self._name}-pods", release, self._child())]
 

@@ -105,8 +105,13 @@ class Region(pulumi.ComponentResource):
             "s3_region": args.region.s3_region,
             **({"users": users} if users else {}),
             **self._authority(),
+            **self._place(),
         }
         self.register_outputs(self.outputs)
+
+    def _place(self) -> dict[str, Any]:
+        """Outputs that say where its nodes are, besides their endpoints."""
+        return {}
 
     def _credentials_args(self) -> CredentialsArgs:
         nodes = [node.name for node in self._args.region.nodes]

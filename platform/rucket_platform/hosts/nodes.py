@@ -87,10 +87,14 @@ class HostObservation:
 
 
 class HostNodes:
-    """Runs nodes on hosts. Every method may be repeated, also after it was cut off at any point."""
+    """Runs nodes on hosts. Every method may be repeated, also after it was cut off at any point.
 
-    def __init__(self) -> None:
-        self._turns = RestartTurns()
+    Args:
+        turns: Shared with the stack's regions in Kubernetes, if it has any.
+    """
+
+    def __init__(self, turns: RestartTurns | None = None) -> None:
+        self._turns = turns or RestartTurns()
 
     def ensure(self, plan: HostPlan) -> HostObservation:
         """Make the node run exactly as planned; leave it alone if it does.

@@ -1,4 +1,4 @@
-"""Whose turn it is to restart, among the nodes of a deployment on hosts."""
+"""Whose turn it is to restart, among a deployment's nodes on hosts and regions in Kubernetes."""
 
 from __future__ import annotations
 

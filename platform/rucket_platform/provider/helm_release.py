@@ -5,13 +5,17 @@
 | region, namespace, context         | replacement, the old one first                            |
 | values, endpoint, start_timeout_s  | in place: `helm upgrade`, which restarts what it has to   |
 | status (found by refresh)          | in place: heal                                            |
+
+Changes go region after region, and end at one that isn't well afterwards. `image` is that of the
+stack file; the state has the one before as `previous_image`, for `make rollback`.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket_platform.errors import ResourceRefused
+from rucket_platform.errors import ResourceRefused, SubstrateError
+from rucket_platform.hosts.restart_turns import RestartTurns
 from rucket_platform.provider.resource_kind import Effect, Found, changed
 from rucket_platform.substrates.helm_releases import HelmReleases, ReleasePlan
 from rucket_platform.substrates.substrate import NodeStatus
@@ -22,7 +26,7 @@ if TYPE_CHECKING:
     from rucket_platform.provider.properties import Properties
 
 _REPLACING = ("region", "namespace", "context")
-_IN_PLACE = ("values", "endpoint", "start_timeout_s")
+_IN_PLACE = ("values", "endpoint", "start_timeout_s", "image")
 
 
 class HelmReleaseKind:
@@ -32,12 +36,13 @@ class HelmReleaseKind:
     secrets = frozenset({"secretKey", "clusterSecret", "secret"})
     inputs: Mapping[str, bool] = {
         **dict.fromkeys((*_REPLACING, *_IN_PLACE), True),
-        "context": False,
+        **dict.fromkeys(("context", "stack", "image"), False),
     }
     desired: Mapping[str, str] = {"status": NodeStatus.RUNNING.value}
 
-    def __init__(self, releases: HelmReleases) -> None:
+    def __init__(self, releases: HelmReleases, turns: RestartTurns | None = None) -> None:
         self._releases = releases
+        self._turns = turns or RestartTurns()
 
     def check(self, inputs: Properties) -> dict[str, str]:
         """Nothing can be wrong that neither the topology nor the chart judges."""
@@ -51,18 +56,29 @@ class HelmReleaseKind:
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
         """Predict."""
-        del state
-        return _state(inputs, NodeStatus.RUNNING)
+        return _updated(state, inputs)
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
         """Install it, or take over one of that name."""
-        return f"{inputs['namespace']}/{inputs['region']}", self.update("", {}, inputs)
+        self._releases.ensure(release_plan(inputs))
+        return f"{inputs['namespace']}/{inputs['region']}", _updated({}, inputs)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
-        """Upgrade it."""
-        del resource_id, state
-        self._releases.ensure(release_plan(inputs))
-        return _state(inputs, NodeStatus.RUNNING)
+        """Upgrade it, in its turn."""
+        del resource_id
+        plan, stack = release_plan(inputs), str(inputs.get("stack", ""))
+        with self._turns.take((stack, plan.name)):
+            if (unwell := self._turns.stopped.get(stack)) is not None:
+                raise SubstrateError(
+                    f"region {plan.name} goes on as it was: {unwell} couldn't be changed; mend "
+                    f"that, then run `up` again"
+                )
+            try:
+                self._releases.ensure(plan)
+            except SubstrateError:
+                self._turns.stopped[stack] = f"region {plan.name}"
+                raise
+        return _updated(state, inputs)
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
         """Look whether it is there, and its last upgrade went well."""
@@ -88,6 +104,12 @@ def release_plan(inputs: Mapping[str, object]) -> ReleasePlan:
         values=values,
         timeout_s=float(str(inputs["start_timeout_s"])),
     )
+
+
+def _updated(state: Properties, inputs: Properties) -> Properties:
+    before = state.get("previous_image" if state.get("image") == inputs.get("image") else "image")
+    noted = {} if before is None else {"previous_image": before}
+    return _state({**inputs, **noted}, NodeStatus.RUNNING)
 
 
 def _state(inputs: Properties, status: NodeStatus) -> Properties:

@@ -155,6 +155,8 @@ class HelmReleaseArgs:
     endpoint: str
     values: pulumi.Input[Mapping[str, Any]]
     start_timeout_s: float
+    stack: str | None = None
+    image: str | None = None
 
 
 class HelmRelease(_Resource[HelmReleaseArgs]):

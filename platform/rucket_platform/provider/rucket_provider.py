@@ -35,6 +35,7 @@ from pulumi.provider.experimental.provider import (
 from rucket_platform.clients.connection import Connection
 from rucket_platform.errors import ResourceRefused
 from rucket_platform.hosts.nodes import HostNodes
+from rucket_platform.hosts.restart_turns import RestartTurns
 from rucket_platform.provider.access_key import AccessKeyKind
 from rucket_platform.provider.bucket import BucketKind
 from rucket_platform.provider.certificates import CertificatesKind
@@ -185,6 +186,7 @@ class RucketProvider(Provider):
 
 def _kinds(substrate: Substrate, connection: Connection | None) -> tuple[ResourceKind, ...]:
     nodes, releases = NodeKind(substrate), HelmReleases()
+    turns = RestartTurns()
     return (
         nodes,
         CredentialsKind(),
@@ -192,10 +194,10 @@ def _kinds(substrate: Substrate, connection: Connection | None) -> tuple[Resourc
         ReplicationKind(nodes, releases),
         EndpointKind(Fronts()),
         MonitoringKind(Watching()),
-        HelmReleaseKind(releases),
+        HelmReleaseKind(releases, turns),
         HostCheckKind(),
         HostSecretsKind(releases),
-        HostNodeKind(HostNodes()),
+        HostNodeKind(HostNodes(turns)),
         BucketKind(connection),
         UserKind(connection),
         AccessKeyKind(connection),

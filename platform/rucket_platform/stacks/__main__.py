@@ -14,9 +14,7 @@ from rich.console import Console
 from rucket_platform.clients.health import answering
 from rucket_platform.errors import PlatformError, StackError
 from rucket_platform.hosts.rebooting import reboot
-from rucket_platform.hosts.release import RELEASE
 from rucket_platform.provider.endpoint import Fronts
-from rucket_platform.provider.host_check import HostCheckKind
 from rucket_platform.provider.host_node import HostNodeKind, host_plan
 from rucket_platform.provider.monitoring import Watching
 from rucket_platform.stacks.automation import Engine
@@ -24,6 +22,7 @@ from rucket_platform.stacks.end_of_replication import require_one_that_stays, se
 from rucket_platform.stacks.outputs import as_json, find_region, read_outputs, write_authority
 from rucket_platform.stacks.pasteable import exports_for, lines_for, lines_for_all
 from rucket_platform.stacks.replication import ask_regions, lines_for_separate, replication_table
+from rucket_platform.stacks.rollback import has_rollback, releases_before
 from rucket_platform.stacks.status import (
     certificates_due,
     look_at_endpoints,
@@ -109,16 +108,15 @@ class Commands:
         return 0
 
     def rollback(self) -> int:
-        """Have hosts run the release that they ran before this one."""
-        # Of the state: an upgrade that failed leaves the outputs as they were.
-        checks = [one for one in self._engine.resources() if one["type"] == HostCheckKind.token]
-        before = checks[0]["outputs"].get("previous_release") if checks else None
-        if before is None:
+        """Have hosts and pods run the release that they ran before this one."""
+        variables = releases_before(self._engine.resources(), self._workspace.stack_file)
+        if not variables:
             raise StackError(
-                f"stack {self._workspace.stack} has no release before this one: hosts keep one "
-                f"from the first upgrade on. Elsewhere: docs/operations/upgrades.md"
+                f"stack {self._workspace.stack} has no release before this one: hosts and pods "
+                f"know one from the first upgrade on. Elsewhere: docs/operations/upgrades.md"
             )
-        os.environ[RELEASE] = before
+        os.environ.update(variables)
+        before = " and ".join(variables.values())
         try:
             self._engine.up()
         except StackError as error:
@@ -128,17 +126,18 @@ class Commands:
                 f"{error}\nthe upgrade is finished, so {before} can't read the data any more; what "
                 f"is left is a backup that was made before: docs/operations/backup.md"
             ) from error
-        _print(f"stack {self._workspace.stack} runs {before}; the next `up` deploys this checkout")
+        _print(
+            f"stack {self._workspace.stack} runs {before}; the next `up` deploys this checkout and "
+            f"its stack file"
+        )
         return 0
 
     def _tell_unfinished(self, deployment: DeploymentOutputs) -> None:
         unfinished = unfinished_regions(deployment.regions)
         if unfinished:
-            has_rollback = any(
-                one["type"] == HostCheckKind.token for one in self._engine.resources()
-            )
+            can_go_back = has_rollback(self._engine.resources())
             stack = self._workspace.stack
-            _print("\n" + line_for_unfinished(unfinished, stack, has_rollback=has_rollback))
+            _print("\n" + line_for_unfinished(unfinished, stack, has_rollback=can_go_back))
 
     def down(self) -> int:
         """Remove everything, data as declared."""
@@ -237,7 +236,7 @@ def _parser() -> argparse.ArgumentParser:
         "up": "deploy the stack's topology, or heal it",
         "finish": "finish an upgrade, after which there is no way back to the release before",
         "reboot": "reboot the hosts one after another, as a new kernel needs it",
-        "rollback": "have hosts run the release before this one",
+        "rollback": "have hosts and pods run the release before this one",
         "down": "destroy it; data is kept or removed as the stack file says",
         "status": "show the nodes as they are now",
         "outputs": "print endpoints and credentials as JSON (SHOW_SECRETS=1 shows secrets)",

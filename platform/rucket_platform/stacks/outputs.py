@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from rucket_platform.errors import StackError
 from rucket_platform.substrates.node_files import write_private
+from rucket_platform.substrates.pods import Pods
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -29,6 +30,7 @@ class RegionOutputs:
 
     Attributes:
         authority: In PEM, what vouches for its certificates; None for the public authorities.
+        pods: None unless it is in Kubernetes.
     """
 
     name: str
@@ -39,6 +41,7 @@ class RegionOutputs:
     secret_access_key: str = field(repr=False)
     users: tuple[UserOutputs, ...] = ()
     authority: str | None = None
+    pods: Pods | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,6 +156,7 @@ def _region(name: str, body: Mapping[str, Any]) -> RegionOutputs:
         secret_access_key=str(body["secret_access_key"]),
         users=tuple(_user(user, entry) for user, entry in body.get("users", {}).items()),
         authority=body.get("authority"),
+        pods=Pods(name, **body["kubernetes"]) if "kubernetes" in body else None,
     )
 
 

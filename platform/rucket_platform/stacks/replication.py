@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING
 
 from rich.table import Table
 
-from rucket_platform.clients.admin import AdminClient, GeoStatus, OtherRegion
-from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.health import answering
 from rucket_platform.errors import AdminApiError, ServerUnreachable
+from rucket_platform.stacks.region_admin import admin_of
 from rucket_platform.stacks.status import size_text
 from rucket_platform.stacks.workspace import DEFAULT_STACK
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from rucket_platform.clients.admin import GeoStatus, OtherRegion
     from rucket_platform.stacks.outputs import RegionOutputs
 
 _COLOURS = {"following": "green", "filling": "yellow", "waiting": "yellow", "starting": "yellow"}
@@ -82,15 +82,8 @@ def lines_for_separate(reports: tuple[RegionReport, ...], stack: str) -> list[st
 
 def _ask(region: RegionOutputs) -> RegionReport:
     endpoint = answering(region.endpoints)
-    connection = Connection(
-        endpoint,
-        region.s3_region,
-        region.access_key_id,
-        region.secret_access_key,
-        authority=region.authority,
-    )
     try:
-        status = AdminClient(connection).geo_status()
+        status = admin_of(region, endpoint).geo_status()
     except (AdminApiError, ServerUnreachable):
         status = None
     return RegionReport(region.name, endpoint, status)

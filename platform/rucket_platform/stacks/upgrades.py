@@ -5,10 +5,8 @@ from __future__ import annotations
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
 
-from rucket_platform.clients.admin import AdminClient
-from rucket_platform.clients.connection import Connection
-from rucket_platform.clients.health import answering
 from rucket_platform.errors import AdminApiError, ServerUnreachable, StackError
+from rucket_platform.stacks.region_admin import admin_of, admins_of_nodes
 from rucket_platform.stacks.workspace import DEFAULT_STACK
 
 if TYPE_CHECKING:
@@ -51,7 +49,7 @@ def finish_upgrades(regions: Iterable[RegionOutputs]) -> Iterator[str]:
     regions = tuple(regions)
     _require_one_release(regions)
     for region in regions:
-        client = _client(region)
+        client = admin_of(region)
         with _naming(region):
             was_finished = client.is_upgrade_finished()
             if not was_finished:
@@ -74,12 +72,12 @@ def _require_one_release(regions: Iterable[RegionOutputs]) -> None:
 def _newest_versions(region: RegionOutputs) -> list[int]:
     """What the nodes say that answer; for one that doesn't, its region refuses."""
     found: list[int] = []
-    for endpoint in region.endpoints:
-        with suppress(AdminApiError, ServerUnreachable):
-            found.append(_client(region, endpoint).newest_version())
-    if not found:
-        with _naming(region):
-            found.append(_client(region).newest_version())
+    with _naming(region):
+        for admin in admins_of_nodes(region):
+            with suppress(AdminApiError, ServerUnreachable):
+                found.append(admin.newest_version())
+        if not found:
+            found.append(admin_of(region).newest_version())
     return found
 
 
@@ -93,18 +91,6 @@ def _naming(region: RegionOutputs) -> Iterator[None]:
 
 def _is_finished(region: RegionOutputs) -> bool:
     try:
-        return _client(region).is_upgrade_finished()
+        return admin_of(region).is_upgrade_finished()
     except (AdminApiError, ServerUnreachable):
         return True
-
-
-def _client(region: RegionOutputs, endpoint: str | None = None) -> AdminClient:
-    return AdminClient(
-        Connection(
-            endpoint or answering(region.endpoints),
-            region.s3_region,
-            region.access_key_id,
-            region.secret_access_key,
-            authority=region.authority,
-        )
-    )

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import json
-import shutil
 import subprocess
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from rich.console import Console
 
 from rucket_platform.errors import SubstrateError
+from rucket_platform.substrates.pods import Pods, is_ready, trouble_of
 from rucket_platform.substrates.substrate import NodeStatus
 from rucket_platform.tools.helm import ensure_helm
 from rucket_platform.tools.progress import Progress
@@ -23,6 +25,7 @@ CHART: Final = Path(__file__).resolve().parents[3] / "infra" / "charts" / "rucke
 _LOOK_S: Final = 30.0
 _DEPLOYED: Final = "deployed"
 _LEAVING: Final = "refuses clients: it leaves its deployment"
+_CHANGED_BY_HAND: Final = "conflict occurred while applying"
 _NOT_FOUND: Final = "release: not found"
 
 
@@ -44,6 +47,11 @@ class ReleasePlan:
     values: Mapping[str, Any]
     timeout_s: float
 
+    @property
+    def pods(self) -> Pods:
+        """Its pods."""
+        return Pods(self.name, self.namespace, self.context)
+
 
 class HelmReleases:
     """Runs `helm`. Secrets go through its standard input: no process list shows them."""
@@ -56,12 +64,17 @@ class HelmReleases:
         """
         timeout = ("--wait", "--timeout", f"{plan.timeout_s:.0f}s")
         command = ("upgrade", "--install", plan.name, str(CHART), "--create-namespace", *timeout)
-        done = _helm(plan, *command, "-f", "-", values=plan.values, timeout_s=plan.timeout_s * 3)
+        upgrade = partial(
+            _helm, plan, *command, "-f", "-", values=plan.values, timeout_s=plan.timeout_s * 3
+        )
+        done = upgrade()
+        if _CHANGED_BY_HAND in done.stderr:
+            done = upgrade("--force-conflicts")  # which Helm 3 neither needs nor knows
         if done.returncode != 0:
             raise SubstrateError(
-                f"{_place(plan)}: {_reason(done)}; `kubectl -n {plan.namespace} get pods,events` "
-                f"says more, and `helm -n {plan.namespace} rollback {plan.name}` ends an upgrade "
-                f"that was cut off"
+                f"{plan.pods.title}: {'; '.join([_reason(done), *_troubles(plan)])}; "
+                f"`kubectl -n {plan.namespace} get pods,events` says more, and "
+                f"`helm -n {plan.namespace} rollback {plan.name}` ends an upgrade that was cut off"
             )
 
     def status(self, plan: ReleasePlan) -> NodeStatus:
@@ -74,7 +87,7 @@ class HelmReleases:
         if done.returncode != 0:
             if _NOT_FOUND in done.stderr:
                 return NodeStatus.ABSENT
-            raise SubstrateError(f"{_place(plan)}: {_reason(done)}")
+            raise SubstrateError(f"{plan.pods.title}: {_reason(done)}")
         info = json.loads(done.stdout)["info"]
         is_well = info["status"] == _DEPLOYED and info.get("description") != _LEAVING
         return NodeStatus.RUNNING if is_well else NodeStatus.NOT_READY
@@ -99,7 +112,7 @@ class HelmReleases:
             timeout_s=plan.timeout_s * 2,
         )
         if done.returncode != 0:
-            raise SubstrateError(f"{_place(plan)}: {_reason(done)}")
+            raise SubstrateError(f"{plan.pods.title}: {_reason(done)}")
 
     def ask_pod(self, plan: ReleasePlan, command: tuple[str, ...]) -> dict[str, Any]:
         """Run a command in one of its pods that prints JSON.
@@ -107,18 +120,7 @@ class HelmReleases:
         Raises:
             SubstrateError: There is no kubectl, no pod answers, or the command fails.
         """
-        kubectl = shutil.which("kubectl")
-        if kubectl is None:
-            raise SubstrateError("kubectl isn't on PATH: https://kubernetes.io/docs/tasks/tools")
-        context = () if plan.context is None else ("--context", plan.context)
-        pod = ("exec", f"statefulset/{plan.name}", "--container", "rucket", "--", *command)
-        done = _run(plan, [kubectl, "--namespace", plan.namespace, *context, *pod], _LOOK_S)
-        if done.returncode != 0:
-            raise SubstrateError(f"{_place(plan)}: {done.stderr.strip()}")
-        try:
-            return dict(json.loads(done.stdout))
-        except (ValueError, TypeError) as error:
-            raise SubstrateError(f"{_place(plan)}: {done.stdout[:200]}") from error
+        return plan.pods.ask(None, command)
 
     def remove(self, plan: ReleasePlan) -> None:
         """Uninstall it; the chart's values say whether volumes stay.
@@ -129,7 +131,7 @@ class HelmReleases:
         options = ("--ignore-not-found", "--wait", "--timeout", f"{plan.timeout_s:.0f}s")
         done = _helm(plan, "uninstall", plan.name, *options, timeout_s=plan.timeout_s * 2)
         if done.returncode != 0:
-            raise SubstrateError(f"{_place(plan)}: {_reason(done)}")
+            raise SubstrateError(f"{plan.pods.title}: {_reason(done)}")
 
 
 def _helm(
@@ -138,28 +140,24 @@ def _helm(
     helm = ensure_helm(Progress(Console(quiet=True)))
     context = () if plan.context is None else ("--kube-context", plan.context)
     line = [str(helm), *command, "--namespace", plan.namespace, *context]
-    return _run(plan, line, timeout_s, "" if values is None else json.dumps(values))
-
-
-def _run(
-    plan: ReleasePlan, line: list[str], timeout_s: float, text: str = ""
-) -> subprocess.CompletedProcess[str]:
     try:
         return subprocess.run(
             line,
-            input=text,
+            input="" if values is None else json.dumps(values),
             capture_output=True,
             text=True,
             check=False,
             timeout=timeout_s,
         )
     except subprocess.TimeoutExpired as error:
-        raise SubstrateError(f"{_place(plan)}: no answer within {timeout_s:.0f} s") from error
+        raise SubstrateError(f"{plan.pods.title}: no answer within {timeout_s:.0f} s") from error
 
 
-def _place(plan: ReleasePlan) -> str:
-    where = "" if plan.context is None else f" of {plan.context}"
-    return f"release {plan.name} in namespace {plan.namespace}{where}"
+def _troubles(plan: ReleasePlan) -> list[str]:
+    """Why pods aren't ready; nothing where kubectl can't say it."""
+    with suppress(SubstrateError):
+        return [trouble_of(pod) for pod in plan.pods.all() if not is_ready(pod)]
+    return []
 
 
 def _reason(done: subprocess.CompletedProcess[str]) -> str:

@@ -1,0 +1,103 @@
+"""The admin API of a stack's regions: at their endpoints, or from within their pods.
+
+A region in Kubernetes may have no address that this machine reaches.
+"""
+
+from __future__ import annotations
+
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Final
+
+from rucket_platform.clients.admin import AdminClient, geo_status_of
+from rucket_platform.clients.connection import Connection
+from rucket_platform.clients.health import answering
+from rucket_platform.errors import ServerUnreachable, SubstrateError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from typing import Any
+
+    from rucket_platform.clients.admin import GeoStatus
+    from rucket_platform.stacks.outputs import RegionOutputs
+    from rucket_platform.substrates.pods import Pods
+
+_SETTINGS: Final = ("-c", "/etc/rucket/rucket.toml")
+_FINISH: Final = ("rucket", "cluster", "finish-upgrade", *_SETTINGS)
+_OF_EARLIER_RELEASE: Final = "No such option"
+
+
+class PodAdmin:
+    """The methods of `AdminClient` that stacks use, by the command `rucket` in a pod.
+
+    Each raises ServerUnreachable where that fails.
+
+    Args:
+        pod: As `pod/NAME`; None for one that is ready.
+    """
+
+    def __init__(self, pods: Pods, pod: str | None = None) -> None:
+        self._pods, self._pod = pods, pod
+
+    def is_upgrade_finished(self) -> bool:
+        """Tell whether the region's release writes its own formats; earlier ones don't say."""
+        return bool(self._upgrade().get("is_finished", True))
+
+    def newest_version(self) -> int:
+        """Ask for the newest cluster version that the pod's release knows; 0 if it doesn't say."""
+        return int(self._upgrade().get("newest_version", 0))
+
+    def finish_upgrade(self) -> None:
+        """Have the region's release write its own formats; refused while a node runs another."""
+        with _as_unreachable():
+            self._pods.execute(self._pod, _FINISH)
+
+    def geo_status(self) -> GeoStatus:
+        """Ask how far other regions are."""
+        command = ("rucket", "geo", "status", *_SETTINGS, "-f", "json")
+        with _as_unreachable():
+            return geo_status_of(self._pods.ask(self._pod, command))
+
+    def _upgrade(self) -> dict[str, Any]:
+        with _as_unreachable():
+            try:
+                return self._pods.ask(self._pod, (*_FINISH, "--dry-run", "-f", "json"))
+            except SubstrateError as error:
+                if _OF_EARLIER_RELEASE in str(error):
+                    return {}
+                raise
+
+
+def admin_of(region: RegionOutputs, endpoint: str | None = None) -> AdminClient | PodAdmin:
+    """The region's admin API, at `endpoint` or by a node that is ready."""
+    if region.pods is not None:
+        return PodAdmin(region.pods)
+    return AdminClient(
+        Connection(
+            endpoint or answering(region.endpoints),
+            region.s3_region,
+            region.access_key_id,
+            region.secret_access_key,
+            authority=region.authority,
+        )
+    )
+
+
+def admins_of_nodes(region: RegionOutputs) -> list[AdminClient | PodAdmin]:
+    """The admin API of each of the region's nodes.
+
+    Raises:
+        ServerUnreachable: Kubernetes doesn't say which pods it has.
+    """
+    if region.pods is None:
+        return [admin_of(region, endpoint) for endpoint in region.endpoints]
+    with _as_unreachable():
+        names = [pod["metadata"]["name"] for pod in region.pods.all()]
+    return [PodAdmin(region.pods, f"pod/{name}") for name in names]
+
+
+@contextmanager
+def _as_unreachable() -> Iterator[None]:
+    try:
+        yield
+    except SubstrateError as error:
+        raise ServerUnreachable(str(error)) from error

@@ -1,0 +1,46 @@
+"""What `make rollback` goes back to, by the state: an upgrade that failed leaves the outputs."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import yaml
+
+from rucket_platform.components.kubernetes_region import IMAGE
+from rucket_platform.hosts.release import RELEASE
+from rucket_platform.provider.helm_release import HelmReleaseKind
+from rucket_platform.provider.host_check import HostCheckKind
+from rucket_platform.settings_file.text_file import read_text
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+    from pathlib import Path
+
+
+def has_rollback(resources: Sequence[Mapping[str, Any]]) -> bool:
+    """Whether a stack is on hosts or in Kubernetes, which know the release before."""
+    return any(one["type"] in {HostCheckKind.token, HelmReleaseKind.token} for one in resources)
+
+
+def releases_before(resources: Sequence[Mapping[str, Any]], stack_file: Path) -> dict[str, str]:
+    """The variables that have `up` deploy what hosts and pods ran before, where known."""
+    checks, releases = (
+        [one["outputs"] for one in resources if one["type"] == kind.token]
+        for kind in (HostCheckKind, HelmReleaseKind)
+    )
+    declared = _declared_image(stack_file)
+    # A region whose upgrade has failed, or wasn't begun, is still noted with the image before.
+    images = [one.get(key) for key in ("image", "previous_image") for one in releases]
+    found = {
+        RELEASE: checks[0].get("previous_release") if checks else None,
+        IMAGE: next((image for image in images if image not in {None, declared}), None),
+    }
+    return {variable: str(value) for variable, value in found.items() if value is not None}
+
+
+def _declared_image(stack_file: Path) -> str | None:
+    """None as well where the file is wrong: the engine says in which way."""
+    try:
+        return str(yaml.safe_load(read_text(stack_file))["config"]["rucket:topology"]["image"])
+    except (yaml.YAMLError, KeyError, TypeError):
+        return None

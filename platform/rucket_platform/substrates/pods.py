@@ -1,0 +1,114 @@
+"""The pods of a region in Kubernetes, by `kubectl`."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Final
+
+from rucket_platform.errors import SubstrateError
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+CONTAINER: Final = "rucket"
+"""The one of each pod that runs the server."""
+_TIMEOUT_S: Final = 90.0
+_LAST_WORDS_LENGTH: Final = 600
+
+
+@dataclass(frozen=True, slots=True)
+class Pods:
+    """Those of one release; each method raises SubstrateError where kubectl is missing or fails.
+
+    Attributes:
+        release: Its name, which is that of its StatefulSet.
+        context: Of the kubeconfig; None for the current one.
+    """
+
+    release: str
+    namespace: str
+    context: str | None = None
+
+    @property
+    def title(self) -> str:
+        """For messages."""
+        where = "" if self.context is None else f" of {self.context}"
+        return f"release {self.release} in namespace {self.namespace}{where}"
+
+    def command(self, *arguments: str) -> list[str]:
+        """The command line of kubectl, for their namespace."""
+        kubectl = shutil.which("kubectl")
+        if kubectl is None:
+            raise SubstrateError("kubectl isn't on PATH: https://kubernetes.io/docs/tasks/tools")
+        context = () if self.context is None else ("--context", self.context)
+        return [kubectl, "--namespace", self.namespace, *context, *arguments]
+
+    def kubectl(self, *arguments: str, text: str = "") -> str:
+        """Run it, with `text` as its input; return what it prints."""
+        try:
+            done = subprocess.run(
+                self.command(*arguments),
+                input=text,
+                capture_output=True,
+                text=True,
+                check=False,
+                timeout=_TIMEOUT_S,
+            )
+        except subprocess.TimeoutExpired as error:
+            raise SubstrateError(f"{self.title}: no answer within {_TIMEOUT_S:.0f} s") from error
+        if done.returncode != 0:
+            raise SubstrateError(f"{self.title}: {done.stderr.strip()}")
+        return done.stdout
+
+    def get(self, *what: str) -> dict[str, Any]:
+        """An object of Kubernetes, such as `pod/eu-0`."""
+        return self._parsed(self.kubectl("get", *what, "--output=json"))
+
+    def all(self) -> list[dict[str, Any]]:
+        """The pods of the StatefulSet, without those of jobs and tests."""
+        selector = f"app.kubernetes.io/instance={self.release},statefulset.kubernetes.io/pod-name"
+        return list(self.get("pods", f"--selector={selector}")["items"])
+
+    def execute(self, pod: str | None, command: Sequence[str]) -> str:
+        """Run a command beside a server: in `pod/NAME`, or in a pod that is ready."""
+        where = pod or f"statefulset/{self.release}"
+        return self.kubectl("exec", where, "--container", CONTAINER, "--", *command)
+
+    def ask(self, pod: str | None, command: Sequence[str]) -> dict[str, Any]:
+        """The same for a command that prints JSON."""
+        return self._parsed(self.execute(pod, command))
+
+    def _parsed(self, text: str) -> dict[str, Any]:
+        try:
+            return dict(json.loads(text))
+        except (ValueError, TypeError) as error:
+            raise SubstrateError(f"{self.title}: {text[:200]}") from error
+
+
+def is_ready(pod: Mapping[str, Any]) -> bool:
+    """Whether Services lead to the pod."""
+    return "deletionTimestamp" not in pod["metadata"] and any(
+        one["type"] == "Ready" and one["status"] == "True"
+        for one in pod["status"].get("conditions", ())
+    )
+
+
+def trouble_of(pod: Mapping[str, Any]) -> str:
+    """Why a pod isn't ready: the last words of a failed container, or what it waits for."""
+    status = pod["status"]
+    reasons = []
+    for container in (
+        *status.get("initContainerStatuses", ()),
+        *status.get("containerStatuses", ()),
+    ):
+        now, before = container["state"], container.get("lastState", {})
+        ended = now.get("terminated") or before.get("terminated") or {}
+        if ended.get("exitCode") and not container["ready"]:
+            reasons.append(ended.get("message") or ended.get("reason"))
+        reasons.append(now.get("waiting", {}).get("message"))
+    reasons += [one.get("message") for one in status.get("conditions", ())]
+    reason = " ".join(str(next(filter(None, reasons), status.get("phase"))).split())
+    return f"pod {pod['metadata']['name']} isn't ready: {reason[-_LAST_WORDS_LENGTH:]}"

@@ -28,7 +28,7 @@ from rucket_platform.errors import PlatformError
 from rucket_platform.reports.folder import check_folder, write_folder
 from rucket_platform.targets.choice import add_options, endpoint_target
 from rucket_platform.targets.reach import check_reach
-from rucket_platform.targets.stack import stack_hosts, stack_target
+from rucket_platform.targets.stack import stack_hosts, stack_pods, stack_target
 from rucket_platform.tools.progress import Progress
 from rucket_platform.tools.toxiproxy import ensure_toxiproxy
 
@@ -36,7 +36,6 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from chaos.scenario import Scenario
-    from rucket_platform.faults.hosts import BreakableHost
     from rucket_platform.targets.target import Target
 
 _ALL = "all"
@@ -64,8 +63,8 @@ def _run(options: argparse.Namespace) -> int:
     chosen = _chosen(options.scenarios)
     check_folder(options.report)
     target = _foreign_target(options, progress)
-    hosts = _hosts(options, chosen, progress)
-    breaks_networks = any(Need.HOSTS not in scenario.needs for scenario in chosen)
+    deployed = _deployed_stage(target, options, chosen, progress)
+    breaks_networks = not all(scenario.breaks_stack for scenario in chosen)
     toxiproxy = ensure_toxiproxy(progress) if breaks_networks else Path()
     seeds = options.seed or _seeds(str(random.SystemRandom().getrandbits(32)))
     started = datetime.now(UTC).isoformat(timespec="seconds")
@@ -78,7 +77,7 @@ def _run(options: argparse.Namespace) -> int:
             if len(seeds) > 1:
                 drawn = replace(drawn, name=f"{scenario.name} (seed {seed})")
             try:
-                one = _judged(drawn, target, hosts, options, toxiproxy, seed, progress)
+                one = _judged(drawn, target, deployed, options, toxiproxy, seed, progress)
             except PlatformError as error:
                 if len(seeds) == 1:
                     raise
@@ -112,8 +111,8 @@ def _chosen(names: Sequence[str]) -> list[Scenario]:
     if unknown := [name for name in names if name not in known and name != _ALL]:
         raise ChaosError(f"there is no scenario {unknown[0]}; there are {', '.join(known)}")
     if _ALL in names:
-        # A host is rebooted only for those who ask for it.
-        return [one for one in SCENARIOS if Need.HOSTS not in one.needs or one.name in names]
+        # Hosts and pods are broken only on request.
+        return [one for one in SCENARIOS if not one.breaks_stack or one.name in names]
     return [known[name] for name in names]
 
 
@@ -131,16 +130,23 @@ def _foreign_target(options: argparse.Namespace, progress: Progress) -> Target |
     return target
 
 
-def _hosts(
-    options: argparse.Namespace, chosen: Sequence[Scenario], progress: Progress
-) -> tuple[BreakableHost, ...]:
-    """Those that scenarios may break; whoever keeps data there is asked first."""
-    if options.stack is None or not any(Need.HOSTS in scenario.needs for scenario in chosen):
-        return ()
-    hosts = stack_hosts(options.stack, options.region, progress)
-    if any(host.keeps_data for host in hosts) and not options.yes:
-        _confirm(options.stack, [host.plan.host.name for host in hosts])
-    return hosts
+def _deployed_stage(
+    target: Target | None,
+    options: argparse.Namespace,
+    chosen: Sequence[Scenario],
+    progress: Progress,
+) -> Stage | None:
+    """The stack, with the hosts and pods to break; where it keeps data, the user is asked."""
+    if target is None or options.stack is None:
+        return None
+    needs = {need for scenario in chosen for need in scenario.needs}
+    hosts = stack_hosts(options.stack, options.region, progress) if Need.HOSTS in needs else ()
+    pods = stack_pods(options.stack, options.region, progress) if Need.PODS in needs else ()
+    keeping = [host.plan.host.name for host in hosts if host.keeps_data]
+    keeping += [pod.name for pod in pods if pod.keeps_data]
+    if keeping and not options.yes:
+        _confirm(options.stack, keeping)
+    return Stage(target, (), hosts=hosts, pods=pods)
 
 
 def _confirm(stack: str, hosts: Sequence[str]) -> None:
@@ -152,7 +158,7 @@ def _confirm(stack: str, hosts: Sequence[str]) -> None:
     about = f"stack {stack} keeps its data (data: keep), and {', '.join(hosts)} would be broken"
     if not sys.stdin.isatty():
         raise ChaosError(f"{about}: confirm that with --yes")
-    print(f"{about}: processes killed, a disk filled, a host rebooted.", file=sys.stderr)
+    print(f"{about}: processes killed, a disk filled, a node restarted.", file=sys.stderr)
     if input("Type the name of the stack to go on: ").strip() != stack:
         raise ChaosError("that isn't its name; nothing was done")
 
@@ -160,7 +166,7 @@ def _confirm(stack: str, hosts: Sequence[str]) -> None:
 def _judged(
     scenario: Scenario,
     target: Target | None,
-    hosts: tuple[BreakableHost, ...],
+    deployed: Stage | None,
     options: argparse.Namespace,
     toxiproxy: Path,
     seed: int,
@@ -171,7 +177,8 @@ def _judged(
         scenario,
         has_endpoint=target is not None,
         has_command=command is not None,
-        host_count=len(hosts),
+        host_count=len(deployed.hosts) if deployed else 0,
+        pod_count=len(deployed.pods) if deployed else 0,
     )
     if unmet:
         return Judged(scenario, seed, skipped=f"needs {'; '.join(unmet)}")
@@ -186,9 +193,9 @@ def _judged(
         elif Need.CLUSTER in scenario.needs:
             count = max(options.members, scenario.member_count_min)
             stage = stack.enter_context(own_cluster_stage(scenario, toxiproxy, count))
-        elif Need.HOSTS in scenario.needs:
-            assert target is not None, "a stack has hosts"
-            stage = Stage(target, (), hosts=hosts)
+        elif scenario.breaks_stack:
+            assert deployed is not None, "a stack has hosts or pods"
+            stage = deployed
         elif target is None:
             stage = stack.enter_context(own_stage(scenario, toxiproxy))
         else:
@@ -201,12 +208,12 @@ def _say(one: Judged) -> None:
         print(f"SKIPPED {one.scenario.name}: {one.skipped}")
         return
     print(f"{'holds ' if one.passed else 'BROKEN'} {one.scenario.name}", flush=True)
-    if Need.HOSTS in one.scenario.needs:
+    if one.scenario.breaks_stack:
         for event in one.events:
             back_s = event.end_s - event.mending_s
             print(f"    {event.name}: the node was ready {back_s:.1f} s after the repair began")
     for verdict in one.verdicts:
-        if verdict.promise == "recovery" and Need.HOSTS in one.scenario.needs and verdict.kept:
+        if verdict.promise == "recovery" and one.scenario.breaks_stack and verdict.kept:
             print(f"    all requests succeeded {verdict.seen} after it", flush=True)
         if not verdict.kept:
             for problem in verdict.problems:
@@ -235,7 +242,7 @@ def _parser() -> argparse.ArgumentParser:
         "scenarios",
         nargs="+",
         metavar="SCENARIO",
-        help="names of scenarios, or all; those that break hosts (host-*) run only when named",
+        help="names of scenarios, or all; host-* and pod-* break a stack, and run only when named",
     )
     run.add_argument("--report", metavar="DIR", type=Path, default=Path("dist/chaos"))
     run.add_argument(
@@ -253,7 +260,7 @@ def _parser() -> argparse.ArgumentParser:
     )
     add_options(run)
     run.add_argument(
-        "--yes", action="store_true", help="break hosts without asking, though the stack keeps data"
+        "--yes", action="store_true", help="break a stack without asking, though it keeps data"
     )
     run.add_argument(
         "--command",

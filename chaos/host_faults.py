@@ -10,7 +10,7 @@ from rucket_platform.errors import AdminApiError, FaultError, ServerUnreachable
 
 if TYPE_CHECKING:
     from chaos.stage import Stage
-    from rucket_platform.faults.hosts import BreakableHost, HostFault
+    from rucket_platform.faults.hosts import HostFault
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +26,8 @@ class BreakHost:
 
     def begin(self, stage: Stage) -> None:
         """Break it."""
-        host = _leading(stage)
+        leader = leader_of(stage)
+        host = next(host for host in stage.hosts if host.node == leader)
         stage.broken_host = host, host.harm(self.fault)
 
     def end(self, stage: Stage) -> None:
@@ -36,8 +37,12 @@ class BreakHost:
         host.mend(self.fault, boot_id)
 
 
-def _leading(stage: Stage) -> BreakableHost:
-    """Raise FaultError where no node says who leads."""
+def leader_of(stage: Stage) -> str:
+    """The name of the cluster's leader.
+
+    Raises:
+        FaultError: No node can name it.
+    """
     for endpoint in stage.target.endpoints:
         try:
             members = AdminClient(stage.target.connection(endpoint=endpoint)).members()
@@ -45,5 +50,5 @@ def _leading(stage: Stage) -> BreakableHost:
             continue
         for member in members:
             if member.role == "leader":
-                return next(host for host in stage.hosts if host.node == member.name)
+                return member.name
     raise FaultError("no node of the cluster can name its leader")

@@ -22,6 +22,7 @@ class Need(StrEnum):
     DEPLOYMENT = "several replicating regions that the kit starts"
     FRONT = "one endpoint before them"
     HOSTS = "a stack with three nodes or more on hosts (--stack)"
+    PODS = "a stack with three pods or more in Kubernetes (--stack)"
     SMALL_DISK = "the right to mount a small disk (root)"
     LOOP_DISK = "the right to mount a disk in a file (root, ext4, a loop device)"
     SLOW_DISK = "a limit on a disk's writes (root, a loop device, cgroups with blkio or io)"
@@ -164,3 +165,8 @@ class Scenario:
     settings: Mapping[str, Mapping[str, SettingValue]] = field(default_factory=dict)
     member_count_min: int = 3
     draw: Callable[[Scenario, int, int, Callable[[Need], bool]], Scenario] | None = None
+
+    @property
+    def breaks_stack(self) -> bool:
+        """Whether it breaks the hosts or pods of a deployed stack."""
+        return not self.needs.isdisjoint({Need.HOSTS, Need.PODS})

@@ -21,9 +21,11 @@ from chaos.faults import (
 from chaos.group import Members, Whom
 from chaos.group_faults import At, CutOff, Far, Remove, Split, Way
 from chaos.host_faults import BreakHost
+from chaos.pod_faults import BreakPod
 from chaos.random_plan import draw_plan
 from chaos.scenario import Hypothesis, Load, Need, Planned, Scenario
 from rucket_platform.faults.hosts import HostFault
+from rucket_platform.faults.pods import PodFault
 from rucket_platform.faults.processes import Role
 from rucket_platform.faults.toxiproxy import Toxic
 
@@ -558,6 +560,53 @@ _HOSTS = (
     ),
 )
 
+_IN_PODS = frozenset({Need.PODS})
+_POD_COMES_BACK = replace(_GOES_ON, recovery_s_max=300)
+
+_PODS = (
+    Scenario(
+        "pod-kill",
+        "kill -9 of the leader in its pod: Kubernetes makes it anew, and the others go on.",
+        (Planned(BreakPod(PodFault.KILL), 4, 1),),
+        needs=_IN_PODS,
+        hypothesis=_POD_COMES_BACK,
+    ),
+    Scenario(
+        "pod-freeze",
+        "The leader's pod stands still: the others choose another leader, and it catches up.",
+        (Planned(BreakPod(PodFault.FREEZE), 4, 25),),
+        duration_s=38,
+        needs=_IN_PODS,
+        hypothesis=_GOES_ON,
+    ),
+    Scenario(
+        "pod-cut-off",
+        "No packet leaves the leader's pod: the others go on.",
+        (Planned(BreakPod(PodFault.CUT_OFF), 4, 30),),
+        duration_s=44,
+        needs=_IN_PODS,
+        hypothesis=_GOES_ON,
+    ),
+    Scenario(
+        "pod-disk-full",
+        "The volume of the leader's pod is full: the cluster goes on, or refuses writes and loses "
+        "none.",
+        (Planned(BreakPod(PodFault.FILL), 4, 10),),
+        duration_s=24,
+        needs=_IN_PODS,
+        load=_SMALL_BODIES,
+        hypothesis=Hypothesis(recovery_s_max=_START_S_MAX),
+    ),
+    Scenario(
+        "pod-delete",
+        "The leader's pod is deleted, as by a drain: it comes back at another address, and the "
+        "others go on.",
+        (Planned(BreakPod(PodFault.DELETE), 4, 1),),
+        needs=_IN_PODS,
+        hypothesis=_POD_COMES_BACK,
+    ),
+)
+
 SCENARIOS: tuple[Scenario, ...] = (
     *_NETWORK,
     *_PROCESSES,
@@ -566,4 +615,5 @@ SCENARIOS: tuple[Scenario, ...] = (
     *_CLUSTER,
     *_DEPLOYMENT,
     *_HOSTS,
+    *_PODS,
 )

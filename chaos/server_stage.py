@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 _SMALL_DISK_SIZE_BYTES = 96 * 1024 * 1024
 _LOOP_DISK_SIZE_BYTES = 512 * 1024 * 1024
-_HOST_COUNT_MIN = 3
+_NODE_COUNT_MIN = 3
 _START_TIMEOUT_S = 60.0
 _PORTS = {"http": 80, "https": 443}
 _FAKE_TIME_LIBRARIES = (
@@ -91,7 +91,12 @@ class _CommandServer:
 
 
 def unmet_needs(
-    scenario: Scenario, *, has_endpoint: bool, has_command: bool, host_count: int = 0
+    scenario: Scenario,
+    *,
+    has_endpoint: bool,
+    has_command: bool,
+    host_count: int = 0,
+    pod_count: int = 0,
 ) -> list[Need]:
     """What keeps a scenario from being run here.
 
@@ -100,6 +105,7 @@ def unmet_needs(
         has_endpoint: Whether somebody else's server is judged.
         has_command: Whether it is known how to start that one.
         host_count: How many hosts its nodes run on, where these may be broken.
+        pod_count: The same of pods.
     """
     met = {
         Need.COMMAND: not has_endpoint or has_command,
@@ -107,7 +113,8 @@ def unmet_needs(
         Need.CLUSTER: not has_endpoint,
         Need.DEPLOYMENT: not has_endpoint,
         Need.FRONT: not has_endpoint,
-        Need.HOSTS: host_count >= _HOST_COUNT_MIN,
+        Need.HOSTS: host_count >= _NODE_COUNT_MIN,
+        Need.PODS: pod_count >= _NODE_COUNT_MIN,
         Need.VERSIONS: True,  # the server is asked for it when the scenario begins
     }
     return [

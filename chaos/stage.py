@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from contextlib import ExitStack
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
 from rucket_platform.targets.own_server import OwnServer
@@ -14,6 +15,7 @@ if TYPE_CHECKING:
     from rucket_platform.faults.disks import FullDisk, SmallDisk
     from rucket_platform.faults.hosts import BreakableHost
     from rucket_platform.faults.loop_disks import LoopDisk
+    from rucket_platform.faults.pods import BreakablePod
     from rucket_platform.faults.toxiproxy import Proxy
     from rucket_platform.targets.own_cluster import Place
     from rucket_platform.targets.target import Target
@@ -43,6 +45,8 @@ class Stage:
             go there directly.
         hosts: Those of the target's nodes, where they may be broken.
         broken_host: The one that a fault has met, and in which of its boots.
+        pods: Those of the target's nodes, where they may be broken.
+        broken_pod: Mends the one that a fault has met, when it is closed.
     """
 
     target: Target
@@ -53,6 +57,8 @@ class Stage:
     _front: str = ""
     hosts: tuple[BreakableHost, ...] = ()
     broken_host: tuple[BreakableHost, str] | None = None
+    pods: tuple[BreakablePod, ...] = ()
+    broken_pod: ExitStack = field(default_factory=ExitStack)
 
     @property
     def entrances(self) -> tuple[str, ...]:

@@ -75,10 +75,9 @@ def test_hosts_are_broken_only_where_a_stack_has_enough() -> None:
         assert unmet_needs(scenario, **here) == [Need.HOSTS]
 
 
-def test_hosts_are_broken_only_by_name() -> None:
+def test_hosts_and_pods_are_broken_only_by_name() -> None:
     """`all` is what runs unless something else is asked for."""
-    on_hosts = {scenario.name for scenario in SCENARIOS if Need.HOSTS in scenario.needs}
-    others = {scenario.name for scenario in SCENARIOS} - on_hosts
+    others = {one.name for one in SCENARIOS if not one.name.startswith(("host-", "pod-"))}
 
     assert {scenario.name for scenario in _chosen(["all"])} == others
     asked_for = _chosen(["all", "host-kill"])

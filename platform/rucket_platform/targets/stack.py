@@ -6,7 +6,10 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from rucket_platform.clients.admin import AdminClient
+from rucket_platform.errors import ServerUnreachable, StackError
 from rucket_platform.faults.hosts import BreakableHost
+from rucket_platform.faults.pods import BreakablePod
+from rucket_platform.provider.helm_release import HelmReleaseKind
 from rucket_platform.provider.host_check import HostCheckKind
 from rucket_platform.provider.host_node import HostNodeKind, host_plan
 from rucket_platform.stacks.automation import Engine
@@ -31,7 +34,18 @@ def stack_target(stack: str, region_name: str | None, progress: Progress) -> Tar
         ServerUnreachable: It doesn't answer.
     """
     engine = _engine(stack, progress)
-    return _introduced(target_of(stack, read_outputs(engine.outputs()), region_name))
+    deployment = read_outputs(engine.outputs())
+    target = target_of(stack, deployment, region_name)
+    try:
+        return _introduced(target)
+    except ServerUnreachable as error:
+        region = _chosen_region(deployment, region_name)
+        if region.pods is None or not target.endpoint.endswith(".svc"):
+            raise
+        raise StackError(
+            f"{target.endpoint} is reached only inside of Kubernetes: name the URL of its ingress "
+            f"or load balancer as `kubernetes.endpoint` of region {region.name}, and run `make up`"
+        ) from error
 
 
 def stack_hosts(
@@ -45,6 +59,28 @@ def stack_hosts(
     engine = _engine(stack, progress)
     region = _chosen_region(read_outputs(engine.outputs()), region_name)
     return hosts_of(engine.resources(), region.name)
+
+
+def stack_pods(stack: str, region_name: str | None, progress: Progress) -> tuple[BreakablePod, ...]:
+    """The pods of the region that `stack_target` chooses; none where its nodes run elsewhere.
+
+    Raises:
+        StackError: As `stack_target`.
+        SubstrateError: Kubernetes doesn't answer.
+    """
+    engine = _engine(stack, progress)
+    region = _chosen_region(read_outputs(engine.outputs()), region_name)
+    if region.pods is None:
+        return ()
+    (values,) = (
+        one["outputs"]["values"]
+        for one in engine.resources()
+        if one["type"] == HelmReleaseKind.token and one["outputs"]["region"] == region.name
+    )
+    keeps_data = values["persistence"]["whenDeleted"] == "Retain"
+    return tuple(
+        BreakablePod(region.pods, pod["metadata"]["name"], keeps_data) for pod in region.pods.all()
+    )
 
 
 def hosts_of(resources: Sequence[Mapping[str, Any]], region_name: str) -> tuple[BreakableHost, ...]:

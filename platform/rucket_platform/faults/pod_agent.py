@@ -1,0 +1,132 @@
+"""Runs in a pod, by `python3 -c`, and breaks it: `ACTION LASTS_S [CLAIM_BYTES]`.
+
+A lasting fault is taken back when the standard input closes, as it does once the caller is gone,
+and after LASTS_S at the latest. It needs nothing but the standard library.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import select
+import signal
+import socket
+import struct
+import sys
+import tempfile
+import time
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+BROKEN: Final = "broken"
+"""The line that it prints once the fault is in effect."""
+WAIT: Final = "WAIT"
+"""The action that only keeps a container alive."""
+
+_DATA: Final = "/data"
+_SMALLEST_PIECE_BYTES: Final = 4096
+# linux/rtnetlink.h, linux/netlink.h and linux/fib_rules.h
+_RTM_NEWRULE, _RTM_DELRULE = 32, 33
+_NLM_F_REQUEST, _NLM_F_ACK, _NLM_F_CREATE = 0x1, 0x4, 0x400
+_FR_ACT_UNREACHABLE, _FRA_PRIORITY = 7, 6
+_AFTER_LOCAL_ROUTES: Final = 1
+
+
+def main(action: str, lasts_s: str, claim_bytes: str = "0") -> None:
+    """Break the pod, say so, and wait for the end of the fault."""
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
+    if action == WAIT:
+        time.sleep(float(lasts_s))
+        return
+    with ExitStack() as fault:
+        if action == "KILL":
+            _signal(_server_processes(), signal.SIGKILL)
+        elif action == "FREEZE":
+            processes = _server_processes()
+            fault.callback(_signal, processes, signal.SIGCONT)
+            _signal(processes, signal.SIGSTOP)
+        elif action == "CUT_OFF":
+            fault.enter_context(_without_routes())
+        else:
+            fault.enter_context(_full_volume(int(claim_bytes)))
+        print(BROKEN, flush=True)  # noqa: T201 -- the answer to the caller
+        select.select([sys.stdin], [], [], float(lasts_s))
+
+
+def _server_processes() -> list[int]:
+    """The supervisor's children. It is process 1, which no signal from its container stops."""
+    words = Path("/proc/1/cmdline").read_bytes().split(b"\0")
+    if not any(b"rucket" in word for word in words):
+        sys.exit("process 1 of the container isn't Rucket's supervisor, so no process was touched")
+    children = []
+    for status in Path("/proc").glob("[0-9]*/status"):
+        with suppress(OSError):  # it has ended meanwhile
+            if "\nPPid:\t1\n" in status.read_text():
+                children.append(int(status.parent.name))
+    return children
+
+
+def _signal(processes: list[int], number: signal.Signals) -> None:
+    for process in processes:
+        with suppress(ProcessLookupError):
+            os.kill(process, number)
+
+
+@contextmanager
+def _full_volume(claim_bytes: int) -> Iterator[None]:
+    """The ballast has no name, so its room is free again however this process ends."""
+    disk = os.statvfs(_DATA)
+    if disk.f_blocks * disk.f_frsize > 2 * claim_bytes:
+        sys.exit(
+            f"the file system of {_DATA} is far larger than the pod's claim, so others may share "
+            f"it, and it wasn't filled; use a storage class whose volumes are disks of their own"
+        )
+    with tempfile.TemporaryFile(dir=_DATA) as ballast:
+        size_bytes, piece_bytes = 0, 1 << 30
+        while piece_bytes >= _SMALLEST_PIECE_BYTES:
+            try:
+                os.posix_fallocate(ballast.fileno(), size_bytes, piece_bytes)
+                size_bytes += piece_bytes
+            except OSError as error:
+                if error.errno not in {errno.ENOSPC, errno.EDQUOT}:
+                    raise
+                piece_bytes //= 2
+        yield
+
+
+@contextmanager
+def _without_routes() -> Iterator[None]:
+    """`ip rule add priority 1 unreachable`, for an image that has no `ip`.
+
+    No packet leaves the pod, acknowledgements included, so connections stand still both ways.
+    """
+    with ExitStack() as rules:
+        for family in (socket.AF_INET, socket.AF_INET6):
+            try:
+                _change_rule(_RTM_NEWRULE, _NLM_F_CREATE, family)
+            except OSError as error:
+                if family == socket.AF_INET or error.errno != errno.EAFNOSUPPORT:
+                    raise
+            else:
+                rules.callback(_change_rule, _RTM_DELRULE, 0, family)
+        yield
+
+
+def _change_rule(message_type: int, flags: int, family: int) -> None:
+    rule = struct.pack("=B6xBI", family, _FR_ACT_UNREACHABLE, 0)
+    rule += struct.pack("=HHI", 8, _FRA_PRIORITY, _AFTER_LOCAL_ROUTES)
+    flags |= _NLM_F_REQUEST | _NLM_F_ACK
+    head = struct.pack("=IHHII", 16 + len(rule), message_type, flags, 1, 0)
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as kernel:
+        kernel.send(head + rule)
+        (code,) = struct.unpack_from("=i", kernel.recv(4096), len(head))
+    if code:
+        raise OSError(-code, os.strerror(-code))
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,191 @@
+"""Pods of a deployment, broken on purpose by the API of Kubernetes."""
+
+from __future__ import annotations
+
+import json
+import re
+import secrets
+import select
+import subprocess
+from contextlib import contextmanager
+from dataclasses import dataclass
+from enum import StrEnum
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from rucket_platform.errors import FaultError, SubstrateError, WaitTimeout
+from rucket_platform.faults import pod_agent
+from rucket_platform.faults.hosts import LASTS_S_MAX
+from rucket_platform.substrates.pods import CONTAINER, is_ready
+from rucket_platform.wait import wait_until
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rucket_platform.substrates.pods import Pods
+
+_AGENT: Final = ("python3", "-I", "-S", "-c", Path(pod_agent.__file__).read_text(encoding="utf-8"))
+_ANSWER_TIMEOUT_S: Final = 120.0
+_BACK_TIMEOUT_S: Final = 600.0
+_QUANTITY: Final = re.compile(r"([0-9.]+)(?:([kKMGTPE])(i?))?")
+_NETWORK_ADMIN: Final = {
+    "runAsNonRoot": False,
+    "runAsUser": 0,
+    "allowPrivilegeEscalation": False,
+    "readOnlyRootFilesystem": True,
+    "capabilities": {"drop": ["ALL"], "add": ["NET_ADMIN"]},
+}
+
+
+class PodFault(StrEnum):
+    """What can be done to a pod; `pod_agent.py` knows how."""
+
+    KILL = "kill -9"
+    FREEZE = "frozen"
+    DELETE = "deleted"
+    CUT_OFF = "cut off"
+    FILL = "volume full"
+
+
+@dataclass(frozen=True, slots=True)
+class BreakablePod:
+    """A pod of a stack; its node has the same name.
+
+    Attributes:
+        keeps_data: Whether the stack file wants its data to be kept.
+    """
+
+    pods: Pods
+    name: str
+    keeps_data: bool
+
+    @contextmanager
+    def broken(self, fault: PodFault) -> Iterator[None]:
+        """Break it until the block ends; leave the block once the pod is ready again.
+
+        Raises:
+            FaultError: It can't be broken so, or doesn't come back.
+        """
+        try:
+            pod = self.pods.get(f"pod/{self.name}")
+            if fault in {PodFault.KILL, PodFault.DELETE}:
+                self._delete(fault)
+                yield
+                self._await_ready(in_place_of=pod["metadata"]["uid"])
+            else:
+                container = self._add_network_admin() if fault is PodFault.CUT_OFF else CONTAINER
+                with self._agent(container, fault):
+                    yield
+                self._await_ready()
+        except (SubstrateError, WaitTimeout) as error:
+            raise FaultError(f"pod {self.name} ({fault}): {error}") from error
+
+    def _delete(self, fault: PodFault) -> None:
+        delete = ("delete", f"pod/{self.name}", "--wait=false")
+        if fault is PodFault.DELETE:
+            self.pods.kubectl(*delete)
+            return
+        # Only the kubelet can kill the supervisor. Not --force: two pods might use one volume.
+        self.pods.execute(f"pod/{self.name}", (*_AGENT, fault.name, "0"))
+        self.pods.kubectl(*delete, "--grace-period=1")
+
+    @contextmanager
+    def _agent(self, container: str, fault: PodFault) -> Iterator[None]:
+        arguments = [fault.name, str(LASTS_S_MAX)]
+        if fault is PodFault.FILL:
+            claim = self.pods.get(f"pvc/data-{self.name}")
+            arguments.append(str(bytes_of(claim["status"]["capacity"]["storage"])))
+        where = ("exec", "--stdin", f"pod/{self.name}", "--container", container)
+        pipe = subprocess.PIPE
+        # In a session of its own, Ctrl-C doesn't end it before the fault is taken back.
+        with subprocess.Popen(
+            self.pods.command(*where, "--", *_AGENT, *arguments),
+            stdin=pipe,
+            stdout=pipe,
+            stderr=pipe,
+            text=True,
+            start_new_session=True,
+        ) as agent:
+            assert agent.stdout is not None
+            try:
+                has_answered = select.select([agent.stdout], [], [], _ANSWER_TIMEOUT_S)[0]
+                is_broken = (
+                    bool(has_answered) and agent.stdout.readline().strip() == pod_agent.BROKEN
+                )
+                if is_broken:
+                    yield
+            finally:
+                said = _end(agent)
+        if not is_broken:
+            raise SubstrateError(said or f"no answer within {_ANSWER_TIMEOUT_S:.0f} s")
+
+    def _add_network_admin(self) -> str:
+        """Give the pod an ephemeral container that may change its routes; return its name."""
+        name = f"chaos-{secrets.token_hex(3)}"
+        pod = self.pods.get(f"pod/{self.name}")
+        (server,) = (one for one in pod["spec"]["containers"] if one["name"] == CONTAINER)
+        container = {
+            "name": name,
+            "image": server["image"],
+            "imagePullPolicy": "IfNotPresent",
+            # It outlives the fault, which is taken back from within it.
+            "command": [*_AGENT, pod_agent.WAIT, str(2 * _ANSWER_TIMEOUT_S + LASTS_S_MAX)],
+            "securityContext": _NETWORK_ADMIN,
+        }
+        pod["spec"].setdefault("ephemeralContainers", []).append(container)
+        del pod["metadata"]["resourceVersion"]  # the kubelet may report meanwhile
+        namespace = self.pods.namespace
+        path = f"/api/v1/namespaces/{namespace}/pods/{self.name}/ephemeralcontainers"
+        try:
+            self.pods.kubectl("replace", "--raw", path, "-f", "-", text=json.dumps(pod))
+        except SubstrateError as error:
+            if "violates PodSecurity" not in str(error):
+                raise
+            raise SubstrateError(
+                f"namespace {namespace} admits no container with NET_ADMIN, which a cut takes; "
+                f"for the time of the run: kubectl label --overwrite namespace {namespace} "
+                f"pod-security.kubernetes.io/enforce=privileged"
+            ) from error
+
+        def is_running() -> bool:
+            found = self.pods.get(f"pod/{self.name}")["status"].get(
+                "ephemeralContainerStatuses", ()
+            )
+            return any(one["name"] == name and "running" in one["state"] for one in found)
+
+        wait_until(is_running, timeout_s=_ANSWER_TIMEOUT_S, what=f"container {name} to start")
+        return name
+
+    def _await_ready(self, in_place_of: str = "") -> None:
+        def is_back(pod: dict[str, Any]) -> bool:
+            known = pod["metadata"]
+            return known["name"] == self.name and known["uid"] != in_place_of and is_ready(pod)
+
+        wait_until(
+            lambda: any(map(is_back, self.pods.all())),
+            timeout_s=_BACK_TIMEOUT_S,
+            what="the pod to be ready",
+        )
+
+
+def bytes_of(quantity: str) -> int:
+    """The size of a volume, as Kubernetes writes it: `5Gi`, `100G`, `1073741824`.
+
+    Raises:
+        SubstrateError: It is written in another way.
+    """
+    found = _QUANTITY.fullmatch(quantity)
+    if found is None:
+        raise SubstrateError(f"the size {quantity!r} of its volume can't be read")
+    number, prefix, is_binary = found.groups()
+    power = "KMGTPE".index(prefix.upper()) + 1 if prefix else 0
+    return int(float(number) * (1024 if is_binary else 1000) ** power)
+
+
+def _end(agent: subprocess.Popen[str]) -> str:
+    """Close its input, so that it takes the fault back; return its errors."""
+    try:
+        return agent.communicate(timeout=_ANSWER_TIMEOUT_S)[1].strip()
+    except subprocess.TimeoutExpired:
+        agent.kill()
+        return ""

@@ -9,9 +9,7 @@ runs; it hands over the whole, verified body. Errors are
 
 from __future__ import annotations
 
-from contextlib import suppress
 from datetime import UTC, datetime
-from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -19,6 +17,7 @@ from starlette.applications import Starlette
 from starlette.responses import Response
 from starlette.routing import Route
 
+from rucket.model.client_address import is_within
 from rucket.model.errors import AccessDenied, InvalidArgument, MethodNotAllowed, S3Error
 from rucket.service import (
     bucket_administration,
@@ -359,12 +358,8 @@ def require_network(remote: str, networks: Sequence[IPv4Network | IPv6Network]) 
     if not networks:
         return
     host = remote.rpartition(":")[0]
-    with suppress(ValueError):
-        address = ip_address(host)
-        # A server of both versions sees an IPv4 client in this form.
-        address = getattr(address, "ipv4_mapped", None) or address
-        if any(address in network for network in networks):
-            return
+    if is_within(host, networks):
+        return
     raise AccessDenied(
         f"The admin API doesn't answer {host}: ask from one of server.admin_networks, or add this "
         "address there."

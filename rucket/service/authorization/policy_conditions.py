@@ -16,13 +16,11 @@ from decimal import Decimal
 from functools import lru_cache
 from typing import Any, NamedTuple, Protocol
 
+from rucket.model.client_address import Address, Network, client_address
 from rucket.model.dates import parse_iso8601
 from rucket.service.authorization.wildcards import Pattern
 
 Values = Sequence[str]
-
-_Address = ipaddress.IPv4Address | ipaddress.IPv6Address
-_Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 FOR_ALL_VALUES, FOR_ANY_VALUE = "forallvalues", "foranyvalue"
 _REMEMBERED_VALUES_MAX = 1024
@@ -63,17 +61,11 @@ def _moment(text: str) -> int:
 
 
 @lru_cache(maxsize=_REMEMBERED_VALUES_MAX)
-def _address(text: str) -> _Address:
-    address = ipaddress.ip_address(text)
-    # The form in which a server of both versions sees an IPv4 client.
-    return getattr(address, "ipv4_mapped", None) or address
-
-
-def _network(text: str) -> _Network:
+def _network(text: str) -> Network:
     return ipaddress.ip_network(text, strict=False)
 
 
-def _is_in(address: _Address, network: _Network) -> bool:
+def _is_in(address: Address, network: Network) -> bool:
     return address in network
 
 
@@ -101,7 +93,7 @@ _ORDERS = {
 _COMPARISONS = {
     "bool": _Comparison(_is_true, _is_true, operator.eq),
     "binaryequals": _Comparison(str, str, operator.eq),
-    "ipaddress": _Comparison(_address, _network, _is_in),
+    "ipaddress": _Comparison(client_address, _network, _is_in),
     **{f"numeric{name}": _Comparison(_number, _number, is_so) for name, is_so in _ORDERS.items()},
     **{f"date{name}": _Comparison(_moment, _moment, is_so) for name, is_so in _ORDERS.items()},
 }

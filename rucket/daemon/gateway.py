@@ -7,6 +7,7 @@ only its own requests with it. It keeps no state of its own.
 from __future__ import annotations
 
 import os
+from ipaddress import ip_network
 from typing import TYPE_CHECKING
 
 from rucket.daemon.build import build_bucket_logs, build_gateway, build_lease, build_leases
@@ -95,7 +96,10 @@ async def main(
     address = settings.server.bind_address
     certificate = _certificate(settings.server)
     await server.listen(
-        address.host, address.port, None if certificate is None else certificate.context
+        address.host,
+        address.port,
+        None if certificate is None else certificate.context,
+        tuple(map(ip_network, settings.server.proxy_networks)),
     )
     if certificate is not None:
         renewal = renew_certificate(certificate, server, parts.tasks)

@@ -152,11 +152,11 @@ class ServerSettings(Section):
     """``[server]``.
 
     Obeyed by the supervisor: bind (probed), workers, shutdown_timeout_s. By every gateway process:
-    bind, tls_cert, tls_key, max_connections, max_header_size_bytes, header_timeout_s,
-    body_idle_timeout_s (its HTTP server); region, domains, custom_domains, website_domains,
-    custom_website_domains, public_url, admin_networks, body_idle_timeout_s, body_bytes_per_s_min,
-    requests_in_flight_max, max_body_size_bytes, aws_bucket_defaults (its `ServiceSettings`);
-    body_memory_bytes_max (its `UploadMemory`).
+    bind, tls_cert, tls_key, proxy_networks, max_connections, max_header_size_bytes,
+    header_timeout_s, body_idle_timeout_s (its HTTP server); region, domains, custom_domains,
+    website_domains, custom_website_domains, public_url, admin_networks, body_idle_timeout_s,
+    body_bytes_per_s_min, requests_in_flight_max, max_body_size_bytes, aws_bucket_defaults (its
+    `ServiceSettings`); body_memory_bytes_max (its `UploadMemory`).
 
     Attributes:
         bind: host and port of S3 and the admin API. Other addresses than loopback need an
@@ -175,13 +175,18 @@ class ServerSettings(Section):
             ``https://s3.example.com``, for addresses in answers. Not needed if the proxy sends
             ``X-Forwarded-Proto``.
         admin_networks: networks from which the admin API may be used, such as ``10.0.0.0/8``; other
-            clients get 403. Empty: all. A proxy counts with its own address.
+            clients get 403. Empty: all. A proxy counts with its own address, unless it is in
+            `proxy_networks`.
+        proxy_networks: networks whose connections may begin with a header of the PROXY protocol
+            (version 1 or 2). The client that it names counts for `admin_networks`,
+            ``aws:SourceIp`` and logs. Every proxy that relays TCP from there has to send it, or its
+            clients can name any address. Empty: none.
         shutdown_timeout_s: duration of a shutdown at most; then open requests are cut off.
         max_connections: open connections per worker, TLS handshakes included; further ones are
             answered 503 SlowDown and closed.
         max_header_size_bytes: size of a request's head at most; else 431.
-        header_timeout_s: time for a TLS handshake, for a request's head, and between requests; then
-            the connection is closed.
+        header_timeout_s: time for a PROXY header, for a TLS handshake, for a request's head, and
+            between requests; then the connection is closed.
         body_idle_timeout_s: time that a client may send nothing of its body (then 400
             RequestTimeout), or take nothing of its answer (then the connection is closed).
         body_bytes_per_s_min: rate at which a client has to send its body, on average after the
@@ -209,6 +214,7 @@ class ServerSettings(Section):
     custom_website_domains: Domains = ()
     public_url: Annotated[str, AfterValidator(_public_url)] = ""
     admin_networks: tuple[Annotated[str, AfterValidator(_network)], ...] = ()
+    proxy_networks: tuple[Annotated[str, AfterValidator(_network)], ...] = ()
     shutdown_timeout_s: float = Field(default=15.0, ge=1, le=3600)
     max_connections: int = Field(default=4096, ge=1, le=1_000_000)
     max_header_size_bytes: int = Field(default=64 * 1024, ge=8 * 1024, le=1024 * 1024)

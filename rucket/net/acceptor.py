@@ -66,15 +66,15 @@ class Acceptor:
             self._accepted(client)
 
 
-async def first_byte(client: socket.socket) -> bytes:
-    """Waits for the first byte, and leaves it where it is; nothing, where the client has left."""
+async def first_bytes(client: socket.socket, count_max: int) -> bytes:
+    """Waits for some bytes, and leaves them where they are; nothing, where the client has left."""
     loop, readable = asyncio.get_running_loop(), asyncio.Event()
     loop.add_reader(client, readable.set)
     try:
         await readable.wait()
     finally:
         loop.remove_reader(client)
-    return client.recv(1, socket.MSG_PEEK)
+    return client.recv(count_max, socket.MSG_PEEK)
 
 
 def for_transport(client: socket.socket) -> socket.socket:

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from typing_extensions import override
 
-from rucket.net.acceptor import ACCEPTED_AT_ONCE, Acceptor, first_byte, for_transport
+from rucket.net.acceptor import ACCEPTED_AT_ONCE, Acceptor, first_bytes, for_transport
 from rucket.net.framed_connection import FramedConnection, FramingFault
 from rucket.net.member_hello import MEMBER_FEATURE_LEVEL, UnknownHelloError, exchange_hellos
 from rucket.net.member_identity import peer_name, server_name
@@ -249,7 +249,7 @@ class MemberListener(Listener):
         Raises:
             _RefusedError: none is.
         """
-        begin = await first_byte(client)
+        begin = await first_bytes(client, 1)
         if not begin:
             raise ConnectionLostError("it sent nothing")
         if begin != _TLS_HANDSHAKE:

@@ -4,11 +4,17 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import replace
+from ipaddress import ip_address
 from itertools import pairwise
 from typing import TYPE_CHECKING
 from xml.sax.saxutils import escape
 
 from rucket.model.errors import InvalidArgument, InvalidURI, S3Error
+from rucket.net.http.proxy_header import (
+    SIZE_BYTES_MAX,
+    MalformedProxyHeaderError,
+    parse_proxy_header,
+)
 from rucket.service.continuation_tokens import make_token, read_token
 from rucket.service.gateway import HostNames
 from rucket.wire import admin, byte_ranges, preconditions
@@ -37,6 +43,7 @@ from rucket.wire.xml.reader import (
 )
 from rucket.wire.xml.writer import write_server_side_encryption_configuration
 from tests.fuzz.decoder import Decoder, encoded
+from tests.unit.net.http import proxy_headers
 from tests.unit.wire.sigv4 import chunked_bodies, vectors
 
 if TYPE_CHECKING:
@@ -58,6 +65,24 @@ _CR = {"\r": "&#13;"}
 def _latin_1(data: bytes) -> str:
     """A header's value, as the HTTP server hands it over."""
     return data.decode("latin-1")
+
+
+def check_proxy_header(data: bytes) -> None:
+    """The first bytes of a connection: a header is its own bytes alone, and all of them."""
+    try:
+        header = parse_proxy_header(data)
+    except MalformedProxyHeaderError:
+        return
+    if header is None:
+        assert len(data) < SIZE_BYTES_MAX
+    elif header.size_bytes:
+        assert parse_proxy_header(data[: header.size_bytes]) == header
+        assert parse_proxy_header(data[: header.size_bytes - 1]) is None
+        if header.client is not None:
+            host, port = header.client
+            again = parse_proxy_header(proxy_headers.binary(str(ip_address(host)), port))
+            assert again is not None
+            assert again.client == header.client
 
 
 def check_delete(data: bytes) -> None:
@@ -400,6 +425,7 @@ _USER = (
 _CONDITIONS = '"etag", W/"weak"\n*\n' + "\n".join(_DATES[:2])
 
 REQUESTS_ON_THE_WIRE = [
+    Decoder("proxy-header", check_proxy_header, proxy_headers.VALID),
     Decoder("xml-delete", check_delete, encoded([_DELETE])),
     Decoder("xml-complete", check_complete, encoded([_COMPLETE])),
     Decoder("xml-create-bucket", check_create_bucket, encoded([_CREATE_BUCKET])),

@@ -80,7 +80,7 @@ class ConnectionOwner(Protocol):
         ...
 
     def misunderstood(self, reason: str, host: str) -> None:
-        """A client speaks TLS where HTTP is expected, or the other way round."""
+        """A client begins with something else than is expected, such as TLS in place of HTTP."""
         ...
 
 
@@ -131,7 +131,8 @@ class Connection(asyncio.BufferedProtocol):
         """The client has connected (and shaken hands)."""
         self._transport = cast("asyncio.Transport", transport)  # uvloop's are no subclasses
         peer = transport.get_extra_info("peername")
-        self._client = (peer[0], peer[1]) if isinstance(peer, tuple) else None
+        if self._client is None and isinstance(peer, tuple):
+            self._client = (peer[0], peer[1])
         if transport.get_extra_info("sslcontext") is not None:
             self._scheme = "https"
             tls = transport.get_extra_info("ssl_object")
@@ -199,6 +200,11 @@ class Connection(asyncio.BufferedProtocol):
         _settle(self._output)
 
     # --- what the server calls
+
+    def begin_with(self, client: tuple[str, int] | None, data: bytes) -> None:
+        """Takes what was read before there is a transport: whom a proxy names, or first bytes."""
+        self._client = client
+        self._pending += data
 
     def stop(self) -> None:
         """Ends when the present request is answered; at once where there is none."""

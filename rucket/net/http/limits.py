@@ -12,7 +12,7 @@ class HttpLimits:
     Attributes:
         connection_count_max: those that come on top are told so with their next request.
         head_size_bytes_max: from the request line to the empty line.
-        head_timeout_s: for a head to come in, for a TLS handshake, and for a connection to be idle.
+        head_timeout_s: for a head to come in, for a handshake, and for a connection to be idle.
         send_timeout_s: how long a client may read nothing while there is something to read.
     """
 

@@ -12,6 +12,8 @@ from typing import Final
 import httptools
 import msgspec
 
+from rucket.net.http.proxy_header import begins_as_proxy_header
+
 _HTTP_1_0 = "1.0"
 _VERSIONS = frozenset({_HTTP_1_0, "1.1"})
 _CONTINUE = b"100-continue"
@@ -73,6 +75,12 @@ def parse_request_head(data: bytes) -> RequestHead:
     except httptools.HttpParserUpgrade:
         pass  # nobody has to accept an upgrade: the request is answered as it stands
     except httptools.HttpParserInvalidMethodError as error:
+        if begins_as_proxy_header(data):
+            raise RefusedHeadError(
+                HTTPStatus.BAD_REQUEST,
+                "A PROXY header is taken only from server.proxy_networks, and once for a "
+                "connection: send none, or add the proxy's address there.",
+            ) from error
         raise RefusedHeadError(
             HTTPStatus.NOT_IMPLEMENTED, "The method of the request is not known."
         ) from error

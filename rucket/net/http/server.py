@@ -8,13 +8,14 @@ import socket
 from typing import TYPE_CHECKING, Final
 
 from rucket.net.http.connection import Connection
+from rucket.net.http.handshake_listener import HandshakeListener
 from rucket.net.http.response_head import DateHeader
-from rucket.net.http.tls_listener import TlsListener
 
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
+    from rucket.model.client_address import Network
     from rucket.net.http.limits import HttpLimits
     from rucket.net.http.request_body import BufferRoom
     from rucket.net.http.request_head import RefusedHeadError
@@ -60,14 +61,18 @@ class HttpServer:
         # In the order in which they came.
         self._connections: dict[Connection, None] = {}
         self._on_top: dict[Connection, None] = {}
-        self._listener: asyncio.Server | TlsListener | None = None
+        self._listener: asyncio.Server | HandshakeListener | None = None
         self._watch: asyncio.TimerHandle | None = None
         self._silent_until_s = 0.0
         self._is_stopping = False
         self._all_gone = asyncio.Event()
 
     async def listen(
-        self, host: str, port: int, tls: ssl.SSLContext | None = None
+        self,
+        host: str,
+        port: int,
+        tls: ssl.SSLContext | None = None,
+        proxies: Sequence[Network] = (),
     ) -> tuple[str, int]:
         """Serves from now on; other processes may listen on the same port.
 
@@ -75,6 +80,7 @@ class HttpServer:
             host: an address.
             port: 0 for any that is free.
             tls: for HTTPS.
+            proxies: whose connections may begin with a PROXY header, which names the client.
 
         Returns:
             The address it listens on.
@@ -82,7 +88,7 @@ class HttpServer:
         Raises:
             OSError: it can't.
         """
-        if tls is None:
+        if tls is None and not proxies:
             loop = asyncio.get_running_loop()
             self._listener = await loop.create_server(
                 lambda: Connection(self), host, port, backlog=_BACKLOG, reuse_port=True
@@ -97,13 +103,13 @@ class HttpServer:
             )
             listening.settimeout(0)
             address = listening.getsockname()
-            self._listener = TlsListener(self, tls, listening)
+            self._listener = HandshakeListener(self, tls, listening, proxies)
         self._look()
         return address[0], address[1]
 
     def show_certificate(self, tls: ssl.SSLContext) -> None:
         """To who connects from now on."""
-        assert isinstance(self._listener, TlsListener), "it listens, and speaks TLS"
+        assert isinstance(self._listener, HandshakeListener), "it listens, and speaks TLS"
         self._listener.context = tls
 
     async def stop(self, timeout_s: float) -> None:
@@ -160,7 +166,7 @@ class HttpServer:
         return connection in self._on_top
 
     def misunderstood(self, reason: str, host: str) -> None:
-        """A client speaks TLS where HTTP is expected, or the other way round."""
+        """A client begins with something else than is expected, such as TLS in place of HTTP."""
         now_s = asyncio.get_running_loop().time()
         if now_s >= self._silent_until_s:
             self._silent_until_s = now_s + MISUNDERSTOOD_INTERVAL_S

@@ -15,8 +15,9 @@ from rucket.service.upload_memory import UploadMemory
 
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
+    from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 
+    from rucket.model.client_address import Network
     from rucket.net.http.request_head import RefusedHeadError
     from rucket.ports.asgi import Application, HeaderPairs, Receive, Scope, Send
 
@@ -111,12 +112,13 @@ def serve(
     application: Application = echo,
     limits: HttpLimits = LIMITS,
     tls: ssl.SSLContext | None = None,
+    proxies: Sequence[Network] = (),
 ) -> None:
     """Runs a scenario against a server."""
 
     async def run() -> None:
         server = HttpServer(application, refuse, limits, SystemClock(), UploadMemory())
-        address = await server.listen("127.0.0.1", 0, tls)
+        address = await server.listen("127.0.0.1", 0, tls, proxies)
         try:
             async with asyncio.timeout(3 * PATIENCE_S):
                 await scenario(Served(server, address))

@@ -1,4 +1,6 @@
-"""Accepts connections and shakes hands on them; each has its place before the first byte of TLS.
+"""Accepts connections and shakes hands on them; each has its place before its first byte.
+
+A handshake is what comes before HTTP: a proxy's header, TLS, or one after the other.
 
 An event loop's own TLS server says nothing of a connection until its handshake is over: any number
 of clients could connect and stay silent. Here a connection is counted when it is accepted, and no
@@ -12,14 +14,17 @@ import logging
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
-from rucket.net.acceptor import Acceptor, first_byte, for_transport
+from rucket.net.acceptor import Acceptor, first_bytes, for_transport
 from rucket.net.http.connection import LINGER_S, Connection
+from rucket.net.http.proxied_client import read_opening
 from rucket.net.http.request_head import RefusedHeadError
 
 if TYPE_CHECKING:
     import socket
     import ssl
+    from collections.abc import Sequence
 
+    from rucket.model.client_address import Network
     from rucket.net.http.connection import ConnectionOwner
 
 _HTTP_TO_TLS: Final = "This port speaks TLS, and the client plain HTTP: use https://."
@@ -27,22 +32,28 @@ _HTTP_TO_TLS: Final = "This port speaks TLS, and the client plain HTTP: use http
 _logger = logging.getLogger(__name__)
 
 
-class TlsListener:
+class HandshakeListener:
     """Listens on a socket, from now on.
 
     Args:
         owner: of the connections. Its `closed` is called, too, for one whose handshake fails.
         listening: not blocking; closed by `close`.
+        proxies: who may say whose connection it is.
 
     Attributes:
-        context: what the next handshake is made with.
+        context: what the next handshake is made with; None for plain HTTP.
     """
 
     def __init__(
-        self, owner: ConnectionOwner, context: ssl.SSLContext, listening: socket.socket
+        self,
+        owner: ConnectionOwner,
+        context: ssl.SSLContext | None,
+        listening: socket.socket,
+        proxies: Sequence[Network],
     ) -> None:
         self._owner = owner
         self.context = context
+        self._proxies = proxies
         self._loop = asyncio.get_running_loop()
         self._tasks: set[asyncio.Task[None]] = set()
         self._shaking: dict[Connection, asyncio.Task[None]] = {}
@@ -79,10 +90,13 @@ class TlsListener:
         timeout_s = self._owner.limits.head_timeout_s
         try:
             async with asyncio.timeout(timeout_s):
-                begins_as_http = (await first_byte(client)).isalpha()
-            if begins_as_http:
-                self._owner.misunderstood(_HTTP_TO_TLS, client.getpeername()[0])
-                connection.refusal = RefusedHeadError(HTTPStatus.BAD_REQUEST, _HTTP_TO_TLS)
+                taken = await self._take_header(connection, client) if self._proxies else b""
+                awaits_tls = self.context is not None and connection.refusal is None
+                if awaits_tls and (taken or (await first_bytes(client, 1)).isalpha()):
+                    connection.refusal = RefusedHeadError(HTTPStatus.BAD_REQUEST, _HTTP_TO_TLS)
+            if connection.refusal is not None:
+                self._owner.misunderstood(connection.refusal.reason, client.getpeername()[0])
+            if self.context is None or connection.refusal is not None:
                 await self._loop.connect_accepted_socket(lambda: connection, for_transport(client))
             else:
                 await self._loop.connect_accepted_socket(
@@ -93,7 +107,7 @@ class TlsListener:
                     ssl_shutdown_timeout=LINGER_S,
                 )
         except OSError as error:  # whatever the client did wrong, or didn't do in time
-            _logger.debug("a TLS handshake failed: %s", error)
+            _logger.debug("a handshake failed: %s", error)
             client.close()
             self._owner.closed(connection)
         except asyncio.CancelledError:
@@ -101,3 +115,13 @@ class TlsListener:
             raise
         finally:
             del self._shaking[connection]
+
+    async def _take_header(self, connection: Connection, client: socket.socket) -> bytes:
+        """Tells the connection of its PROXY header; returns what was read of something else."""
+        try:
+            opening = await read_opening(client, self._proxies)
+        except RefusedHeadError as refusal:
+            connection.refusal = refusal
+            return b""
+        connection.begin_with(opening.client, opening.taken)
+        return opening.taken

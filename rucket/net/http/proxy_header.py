@@ -1,0 +1,127 @@
+"""The header by which a proxy that relays TCP says whose connection it is: bytes in, a client out.
+
+Source: HAProxy's "The PROXY protocol", §2.1 (version 1, a line) and §2.2 (version 2, binary).
+"""
+
+from __future__ import annotations
+
+import re
+import struct
+from dataclasses import dataclass
+from ipaddress import IPv4Address, IPv6Address
+from typing import Final
+
+from rucket.model.bind_address import PORT_MAX
+from rucket.model.client_address import client_address
+
+SIZE_BYTES_MAX: Final = 4096
+"""Version 2 could have 64 KiB; with all that proxies add, it has some hundred bytes."""
+
+_LINE_START: Final = b"PROXY "
+_LINE_END: Final = b"\r\n"
+_LINE_BYTES_MAX: Final = 107
+_UNKNOWN: Final = b"PROXY UNKNOWN"
+_LINE: Final = re.compile(
+    r"PROXY TCP([46]) ([0-9A-Fa-f:.]+) ([0-9A-Fa-f:.]+) (0|[1-9][0-9]*) (0|[1-9][0-9]*)"
+)
+
+_SIGNATURE: Final = b"\r\n\r\n\x00\r\nQUIT\n"
+_FIXED: Final = struct.Struct("!12xBBH")
+_LOCAL, _PROXY = 0x20, 0x21
+_FAMILY_MAX, _TRANSPORT_MAX = 3, 2
+_ENDS_BY_FAMILY: Final = {1: struct.Struct("!4s4xH2x"), 2: struct.Struct("!16s16xH2x")}
+"""Address and port of the source, in IPv4 and IPv6; those of the destination are passed over."""
+
+
+class MalformedProxyHeaderError(ValueError):
+    """It begins as a header, and is none."""
+
+
+@dataclass(frozen=True, slots=True)
+class ProxyHeader:
+    """What a connection begins with.
+
+    Attributes:
+        size_bytes: what follows is the client's.
+        client: host and port; None where the proxy speaks for itself, or knows no IP address.
+    """
+
+    size_bytes: int
+    client: tuple[str, int] | None
+
+
+NO_HEADER: Final = ProxyHeader(0, None)
+
+
+def parse_proxy_header(data: bytes) -> ProxyHeader | None:
+    """The header in the first bytes of a connection, or `NO_HEADER`; None until they tell, which
+    `SIZE_BYTES_MAX` of them do.
+
+    Raises:
+        MalformedProxyHeaderError: it says what is wrong.
+    """
+    if data.startswith(_LINE_START):
+        return _parse_line(data)
+    if data.startswith(_SIGNATURE):
+        return _parse_binary(data)
+    return None if _LINE_START.startswith(data) or _SIGNATURE.startswith(data) else NO_HEADER
+
+
+def begins_as_proxy_header(head: bytes) -> bool:
+    """Whether this is why a head isn't HTTP; empty lines before it have been passed over."""
+    return head.startswith((_LINE_START, _SIGNATURE.lstrip(_LINE_END)))
+
+
+def _parse_line(data: bytes) -> ProxyHeader | None:
+    end = data.find(_LINE_END, 0, _LINE_BYTES_MAX)
+    if end < 0:
+        if len(data) >= _LINE_BYTES_MAX:
+            raise MalformedProxyHeaderError(f"no CR LF ends it within {_LINE_BYTES_MAX} bytes")
+        return None
+    client = None if data.startswith(_UNKNOWN) else _client_of_line(data[:end].decode("latin-1"))
+    return ProxyHeader(end + len(_LINE_END), client)
+
+
+def _client_of_line(line: str) -> tuple[str, int]:
+    match = _LINE.fullmatch(line)
+    if match is None:
+        raise MalformedProxyHeaderError("it isn't TCP4 or TCP6, two addresses and two ports")
+    version, source, destination, source_port, destination_port = match.groups()
+    kind = IPv4Address if version == "4" else IPv6Address
+    try:
+        kind(source)
+        kind(destination)
+    except ValueError:
+        raise MalformedProxyHeaderError(f"an address isn't one of IPv{version}") from None
+    if max(int(source_port), int(destination_port)) > PORT_MAX:
+        raise MalformedProxyHeaderError(f"a port is above {PORT_MAX}")
+    return str(client_address(source)), int(source_port)
+
+
+def _parse_binary(data: bytes) -> ProxyHeader | None:
+    if len(data) < _FIXED.size:
+        return None
+    command, protocol, rest_bytes = _FIXED.unpack_from(data)
+    if command not in (_LOCAL, _PROXY):
+        raise MalformedProxyHeaderError(f"version and command {command:#04x} are unknown")
+    size_bytes = _FIXED.size + rest_bytes
+    if size_bytes > SIZE_BYTES_MAX:
+        raise MalformedProxyHeaderError(f"it has more than {SIZE_BYTES_MAX} bytes")
+    if len(data) < size_bytes:
+        return None
+    client = None if command == _LOCAL else _client_of(protocol, data[_FIXED.size : size_bytes])
+    return ProxyHeader(size_bytes, client)
+
+
+def _client_of(protocol: int, rest: bytes) -> tuple[str, int] | None:
+    """What lies behind the addresses (TLVs) isn't looked at."""
+    family, transport = divmod(protocol, 16)
+    if family > _FAMILY_MAX or transport > _TRANSPORT_MAX:
+        raise MalformedProxyHeaderError(f"family and transport {protocol:#04x} are unknown")
+    ends = _ENDS_BY_FAMILY.get(family)
+    if ends is None or not transport:
+        return None
+    if len(rest) < ends.size:
+        raise MalformedProxyHeaderError("it is too short for its addresses")
+    source, port = ends.unpack_from(rest)
+    return str(client_address(source)), port

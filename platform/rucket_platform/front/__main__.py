@@ -44,7 +44,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _serve(options: argparse.Namespace) -> int:
-    regions = regions_of(options.region, options.bind, options.return_after_s)
+    regions = regions_of(
+        options.region, options.bind, options.return_after_s, options.proxy_protocol
+    )
     _allow_files(options.clients_max * _FILES_PER_CLIENT + _OTHER_FILES)
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(_run(regions, options))

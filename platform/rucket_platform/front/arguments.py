@@ -36,6 +36,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="a region and its nodes; once for each region, the nearest first",
     )
     parser.add_argument(
+        "--proxy-protocol",
+        metavar="NAME",
+        action="append",
+        default=[],
+        help="a region whose nodes are told each client's address, by the PROXY protocol; their "
+        "server.proxy_networks has to have this machine. Once for each such region",
+    )
+    parser.add_argument(
         "--check-interval-s",
         metavar="SECONDS",
         type=_interval_s,
@@ -60,16 +68,27 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def regions_of(
-    given: Sequence[Region], bind: tuple[str, int], return_after_s: float = 0.0
+    given: Sequence[Region],
+    bind: tuple[str, int],
+    return_after_s: float = 0.0,
+    told_clients: Sequence[str] = (),
 ) -> Regions:
-    """All regions together.
+    """All regions together; the nodes of those named in `told_clients` get a PROXY header.
 
     Raises:
-        FrontError: A name or a node is there twice, or a node is where the front itself listens.
+        FrontError: A name or a node is there twice, a node is where the front itself listens, or a
+            name is that of no region.
     """
     names = [region.name for region in given]
     if twice := next((name for name in names if names.count(name) > 1), None):
         raise FrontError(f"--region names {twice} twice: give all its nodes at once, with commas")
+    for name in told_clients:
+        if name not in names:
+            raise FrontError(
+                f"--proxy-protocol {name!r} is no region: name one of {', '.join(names)}"
+            )
+        for node in given[names.index(name)].nodes:
+            node.is_told_clients = True
     regions = Regions(given, return_after_s)
     seen: set[tuple[str, int]] = set()
     for node in regions.nodes:

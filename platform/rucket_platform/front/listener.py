@@ -7,10 +7,12 @@ import errno
 import logging
 from typing import TYPE_CHECKING, Final
 
+from rucket_platform.front.proxy_header import proxy_header
 from rucket_platform.front.relay import Side
 
 if TYPE_CHECKING:
     from rucket_platform.front.regions import Node, Regions
+    from rucket_platform.front.relay import Ends
 
 _BACKLOG: Final = 1024
 _CONNECT_TIMEOUT_S: Final = 2.0
@@ -76,7 +78,10 @@ class Listener:
             self._tell_full()
             client.reset()
             return
-        task = asyncio.get_running_loop().create_task(self._hand_over(client))
+        if (ends := client.ends()) is None:
+            client.reset()
+            return
+        task = asyncio.get_running_loop().create_task(self._hand_over(client, ends))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
@@ -85,17 +90,22 @@ class Listener:
         if not self._clients and not any(node.connections for node in self._regions.nodes):
             self._is_empty.set()
 
-    async def _hand_over(self, client: Side) -> None:
+    async def _hand_over(self, client: Side, ends: Ends) -> None:
         """Join a client with the first node that takes the connection."""
         for node in self._regions.candidates():
-            if (server := await self._connect(node)) is not None:
+            if (server := await self._connect(node, ends)) is not None:
                 client.join(server)
                 server.join(client)
                 return
         client.reset()
 
-    async def _connect(self, node: Node) -> Side | None:
-        server = Side(None, lambda: self._forget(server, node.connections))
+    async def _connect(self, node: Node, ends: Ends) -> Side | None:
+        def tell(side: Side) -> None:
+            side.send(proxy_header(*ends))
+
+        server = Side(
+            tell if node.is_told_clients else None, lambda: self._forget(server, node.connections)
+        )
         self._regions.take(node, server)
         loop = asyncio.get_running_loop()
         is_there = False

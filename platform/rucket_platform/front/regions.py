@@ -27,6 +27,7 @@ class Node:
     Attributes:
         endpoint: Its URL, where it is asked whether it is ready.
         last_turn: When it was given the last one; greater is later.
+        is_told_clients: Whether each connection begins with a header that names its client.
     """
 
     endpoint: str
@@ -35,6 +36,7 @@ class Node:
     connections: set[Side] = field(default_factory=set)
     last_turn: int = 0
     is_fit: bool = False
+    is_told_clients: bool = False
     # Nothing speaks for the state that a node begins with: the first check decides.
     _contradictions: int = _CHECKS_TO_TURN - 1
 

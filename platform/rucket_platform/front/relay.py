@@ -10,6 +10,9 @@ from typing import TYPE_CHECKING, Final, cast
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+Ends = tuple[tuple[str, int], tuple[str, int]]
+"""Host and port of whoever is there, and our own."""
+
 _UNSENT_BYTES_MAX: Final = 256 * 1024
 """Kept for a side that reads slowly, besides what came in at once; then the other one waits."""
 
@@ -106,6 +109,11 @@ class Side(asyncio.Protocol):
         if self.has_ended:
             other.finish()
         self.resume()
+
+    def ends(self) -> Ends | None:
+        """Its ends; None if it broke before they were known."""
+        peer, own = map(self._transport.get_extra_info, ("peername", "sockname"))
+        return (peer[:2], own[:2]) if peer and own else None
 
     def send(self, data: bytes) -> None:
         """Say something to this side."""

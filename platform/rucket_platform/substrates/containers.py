@@ -6,7 +6,8 @@ publishes its ports on the address of the plan. A container isn't changed but re
 started by nobody but us.
 
 Nodes that talk to others, of their region or of other ones, reach each other as processes do: they
-have the machine's own network, and listen where the plan says.
+have the machine's own network, and listen where the plan says. So do nodes that know proxies by
+their addresses: at a published port, proxies and all others would have that of the engine.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from rucket_platform.clients.health import Health, probe
 from rucket_platform.errors import NodeStartFailed, SubstrateError, WaitTimeout
 from rucket_platform.settings_file.cluster_section import member_addresses
 from rucket_platform.settings_file.geo_section import GEO
+from rucket_platform.settings_file.proxy_networks import PROXY_NETWORKS, SERVER
 from rucket_platform.settings_file.server_config import ServerSettings, join_address, render
 from rucket_platform.substrates.container_files import (
     ContainerFiles,
@@ -276,19 +278,21 @@ def _find(engine: DockerClient, directory: Path) -> Container | None:
 
 
 def _network(settings: ServerSettings) -> dict[str, Any]:
-    if _talks_to_nodes(settings):
+    if _shares_network(settings):
         return {"network_mode": "host"}
     address = _published_on(settings)
     ports = (settings.port, settings.metrics_port)
     return {"ports": {f"{port}/tcp": (address, port) for port in ports}}
 
 
-def _talks_to_nodes(settings: ServerSettings) -> bool:
-    return bool(member_addresses(settings.sections) or settings.sections.get(GEO))
+def _shares_network(settings: ServerSettings) -> bool:
+    sections = settings.sections
+    knows_proxies = sections.get(SERVER, {}).get(PROXY_NETWORKS)
+    return bool(member_addresses(sections) or sections.get(GEO) or knows_proxies)
 
 
 def _inside(settings: ServerSettings) -> ServerSettings:
-    if _talks_to_nodes(settings):
+    if _shares_network(settings):
         return settings
     return replace(settings, bind=_EVERYWHERE)
 

@@ -1,7 +1,7 @@
 """Prints what the provider is told of a region whose machines the same program makes.
 
-`preview` as an argument: their addresses aren't known yet. A process of its own, as
-`engineless_deployment`.
+`preview` as an argument: their addresses aren't known yet. `guarded`: the region has
+`server.admin_networks`, and an endpoint. A process of its own, as `engineless_deployment`.
 """
 
 import json
@@ -19,6 +19,10 @@ from tests.unit_platform.engineless_deployment import Engine, as_sent
 
 NAMES = ("a", "b", "c")
 HOST_KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIEEI"
+GUARDED = {
+    "endpoint": {"port": 443, "hosts": ["b"]},
+    "settings": {"server": {"admin_networks": ["10.0.0.0/8"]}},
+}
 
 
 class Machine(pulumi.CustomResource):
@@ -53,6 +57,7 @@ def program() -> None:
     machines = {name: Machine(name) for name in NAMES}
     topology = read_topology(
         {
+            **(GUARDED if "guarded" in sys.argv[1:] else {}),
             "substrate": "hosts",
             "tls": {"names": ["s3.example.com"]},
             "monitoring": {"host": "a"},
@@ -74,7 +79,7 @@ def program() -> None:
 def main() -> None:
     """Deploys the region, or previews that."""
     engine = Cloud()
-    set_mocks(engine, preview=sys.argv[1:] == ["preview"])
+    set_mocks(engine, preview="preview" in sys.argv[1:])
     said: list[str] = []
     pulumi.log.info = lambda message, *_args, **_options: said.append(message)
     pulumi.runtime.test(program)()

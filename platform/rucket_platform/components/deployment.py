@@ -35,6 +35,7 @@ from rucket_platform.provider.resources import (
     Replication,
     ReplicationArgs,
 )
+from rucket_platform.settings_file.proxy_networks import is_told_clients, proxy_settings
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -154,7 +155,19 @@ class Deployment(pulumi.ComponentResource):
             "deployment": shared,
             "certificates": self._certificates,
             "regions": [one.name for one in declared.regions],
+            "proxies": self._proxies_of(region),
         }
+
+    def _proxies_of(self, region: topology.Region) -> pulumi.Input[dict[str, Any]] | None:
+        declared = self._args.topology
+        if not is_told_clients(region, declared):
+            return None
+        return with_addresses(
+            declared,
+            self._args.addresses,
+            declared.endpoint_hosts,
+            lambda known: proxy_settings(region, known),
+        )
 
     def _create_certificates(self, tls: topology.Tls) -> Certificates:
         declared = self._args.topology
@@ -204,6 +217,7 @@ class Deployment(pulumi.ComponentResource):
         port = topology.endpoint_port
         if port is None:
             return []
+        told = [region.name for region in topology.regions if is_told_clients(region, topology)]
         args = EndpointArgs(
             # No region is called so.
             directory=str(self._args.directory / "_endpoint"),
@@ -211,6 +225,7 @@ class Deployment(pulumi.ComponentResource):
             port=port,
             regions=[_named(name, outputs) for name, outputs in self.regions.items()],
             start_timeout_s=topology.start_timeout_s,
+            proxy_protocol=told or None,
         )
         if not topology.hosts:
             return [Endpoint(f"{self._name}-endpoint", args, self._child())]

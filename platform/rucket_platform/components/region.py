@@ -27,6 +27,7 @@ from rucket_platform.provider.resources import (
 )
 from rucket_platform.settings_file.cluster_section import CLUSTER, member_settings
 from rucket_platform.settings_file.geo_section import GEO, geo_address, region_addresses
+from rucket_platform.settings_file.proxy_networks import SERVER
 from rucket_platform.topology import CanonicalIdOf
 
 if TYPE_CHECKING:
@@ -64,6 +65,7 @@ class RegionArgs:
         deployment: What it has in common with regions that it replicates with.
         certificates: By what clients know its nodes; None for plain HTTP.
         regions: The names of all regions that are deployed with it, its own among them.
+        proxies: What its nodes' `[server]` says of proxies before them, besides what is declared.
     """
 
     region: topology.Region
@@ -76,6 +78,7 @@ class RegionArgs:
     deployment: SharedArgs | None = None
     certificates: Certificates | None = None
     regions: Sequence[str] = ()
+    proxies: pulumi.Input[dict[str, Any]] | None = None
 
 
 class Region(pulumi.ComponentResource):
@@ -181,11 +184,13 @@ class Region(pulumi.ComponentResource):
         return {} if certificates is None else {"authority": certificates.authority}
 
     def _sections(self, node: topology.Node) -> dict[str, pulumi.Input[dict[str, Any]]]:
-        """The declared settings and, where there are others, who its members and regions are."""
+        """The declared settings and, where it has any, who its proxies, members and regions are."""
         region = self._args.region
         sections: dict[str, pulumi.Input[dict[str, Any]]] = {
             key: dict(value) for key, value in region.settings.items()
         }
+        if self._args.proxies is not None:
+            sections[SERVER] = merged_tables(sections.get(SERVER, {}), self._args.proxies)
         if region.has_members:
             sections[CLUSTER] = merged_tables(
                 sections.get(CLUSTER, {}),

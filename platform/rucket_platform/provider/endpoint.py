@@ -24,10 +24,10 @@ class EndpointKind(ServiceKind[FrontPlan, _Seen]):
     """Endpoints: processes of this machine, or services of hosts."""
 
     token = "rucket:platform:Endpoint"
-    compared = ("bind", "port", "regions", "release")
+    compared = ("bind", "port", "regions", "release", "proxy_protocol")
     inputs: Mapping[str, bool] = {
         **dict.fromkeys(("directory", "bind", "port", "regions", "start_timeout_s"), True),
-        **dict.fromkeys(("stack", "host", "release"), False),
+        **dict.fromkeys(("stack", "host", "release", "proxy_protocol"), False),
     }
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
@@ -63,6 +63,7 @@ def front_plan(values: Mapping[str, Any]) -> FrontPlan:
         stack=str(values.get("stack") or ""),
         host=host_of(values["host"]) if values.get("host") else None,
         release=values.get("release"),
+        proxy_protocol=tuple(values.get("proxy_protocol") or ()),
     )
 
 

@@ -254,6 +254,7 @@ class EndpointArgs:
             the preferred one first.
         host: Where it runs; None for this machine.
         release: What nodes run there.
+        proxy_protocol: The names of the regions that are told each client's address.
     """
 
     directory: str
@@ -264,6 +265,7 @@ class EndpointArgs:
     stack: str | None = None
     host: Mapping[str, Any] | None = None
     release: str | None = None
+    proxy_protocol: list[str] | None = None
 
 
 class Endpoint(_Resource[EndpointArgs]):

@@ -43,6 +43,7 @@ class FrontPlan:
         start_timeout_s: How long it may take until it listens.
         host: Where it runs; None for this machine.
         release: That of the nodes on its host, which has it too.
+        proxy_protocol: The names of the regions that are told each client's address.
     """
 
     directory: Path
@@ -53,12 +54,14 @@ class FrontPlan:
     stack: str = ""
     host: Host | None = None
     release: str | None = None
+    proxy_protocol: tuple[str, ...] = ()
 
     @property
     def arguments(self) -> tuple[str, ...]:
         """What its command line ends in."""
         regions = (part for region in self.regions for part in ("--region", region))
-        return ("--bind", join_address(self.bind, self.port), *regions)
+        told = (part for name in self.proxy_protocol for part in ("--proxy-protocol", name))
+        return ("--bind", join_address(self.bind, self.port), *regions, *told)
 
 
 class FrontProcesses:

@@ -32,6 +32,7 @@ _TYPES: dict[str, dict[str, object]] = {
     "nodes": {"type": "array", "items": _ANY},
     "number": {"type": "integer"},
     "port": {"type": "integer"},
+    "proxy_protocol": {"type": "array", "items": _TEXT},
     "regions": {"type": "array", "items": _TEXT},
     "scraped": {"type": "array", "items": _TEXT},
     "sections": {"type": "object", "additionalProperties": _ANY},

@@ -60,7 +60,9 @@ def _moment(text: str) -> int:
     return moment_ms
 
 
-@lru_cache(maxsize=_REMEMBERED_VALUES_MAX)
+_address = lru_cache(maxsize=_REMEMBERED_VALUES_MAX)(client_address)
+
+
 def _network(text: str) -> Network:
     return ipaddress.ip_network(text, strict=False)
 
@@ -93,7 +95,7 @@ _ORDERS = {
 _COMPARISONS = {
     "bool": _Comparison(_is_true, _is_true, operator.eq),
     "binaryequals": _Comparison(str, str, operator.eq),
-    "ipaddress": _Comparison(client_address, _network, _is_in),
+    "ipaddress": _Comparison(_address, _network, _is_in),
     **{f"numeric{name}": _Comparison(_number, _number, is_so) for name, is_so in _ORDERS.items()},
     **{f"date{name}": _Comparison(_moment, _moment, is_so) for name, is_so in _ORDERS.items()},
 }

@@ -47,7 +47,7 @@ finish: .venv/installed ## Finish an upgrade, region after region: from then on 
 	@$(PLATFORM).stacks finish --stack $(STACK)
 
 .PHONY: rollback
-rollback: .venv/installed ## Bring hosts back to the release before the last upgrade, until it is finished
+rollback: .venv/installed ## Bring hosts and pods back to the release before the last upgrade, until it is finished
 	@$(PLATFORM).stacks rollback --stack $(STACK)
 
 .PHONY: reboot
@@ -151,9 +151,13 @@ else
 	@.venv/bin/python -m tests.kubernetes.local $(PYTEST) tests/kubernetes/test_power_cut.py
 endif
 
-.PHONY: kubernetes-proof
-kubernetes-proof: tools ## All tests on a local Kubernetes: more and fewer pods, full and larger volumes, regions by a stack file (as root)
+.PHONY: kubernetes-test-all
+kubernetes-test-all: tools ## All tests on a local Kubernetes: the manual's commands, certificates, full volumes, regions by a stack file, chaos (as root)
 	@.venv/bin/python -m tests.kubernetes.local $(PYTEST) tests/kubernetes $(ARGS)
+
+.PHONY: kubernetes-proof
+kubernetes-proof: tools ## What clients notice while ten pods grow, upgrade, reboot, are lost and cut off (ARGS="--steps grow reboot --cut-s 60")
+	@.venv/bin/python -m tests.kubernetes.local .venv/bin/python -m tests.kubernetes.proof $(ARGS)
 
 .PHONY: chart-files
 chart-files: .venv/installed ## Renew the chart's copies of alerts and dashboards, and the manifest for clusters without Helm

@@ -52,11 +52,11 @@ def with_steps(judged: Judged, problems: Mapping[str, str]) -> Judged:
     return replace(judged, verdicts=(steps, *judged.verdicts))
 
 
-def steps_report(judged: Judged, started: str) -> dict[str, str | bytes]:
+def steps_report(judged: Judged, started: str, substrate: str = "hosts") -> dict[str, str | bytes]:
     """The files of the report: those of `chaos`, and `steps.json`."""
     duration_s = max((one.ended_s for one in judged.attempts), default=0.0)
     steps = Section("Steps", (_table(judged),))
-    files = report_files("two regions on hosts", started, duration_s, [judged], [steps])
+    files = report_files(f"two regions: {substrate}", started, duration_s, [judged], [steps])
     return {**files, "steps.json": json.dumps(_rows(judged), indent=2)}
 
 

@@ -45,6 +45,31 @@ _FRONT_PORT = 9100
 _MARKS = "marks"
 
 
+class Marks:
+    """Objects by which two regions show that they replicate, written by a client of each."""
+
+    def __init__(self, clients: list[S3Client]) -> None:
+        self._clients = clients
+        self._count = 0
+        clients[0].create_bucket(Bucket=_MARKS)
+
+    def await_replication(self) -> None:
+        """Return once each region has a new one of the other.
+
+        Raises:
+            WaitTimeout: That takes too long.
+        """
+        self._count += 1
+        for here, there in (self._clients, self._clients[::-1]):
+            key = f"{self._count}/{here.meta.endpoint_url}"
+            for client, call in ((here, "put_object"), (there, "head_object")):
+                wait_until(
+                    partial(_succeeds, client, call, key),
+                    timeout_s=_RECOVERY_TIMEOUT_S,
+                    what=f"{call} of {key} at {client.meta.endpoint_url}",
+                )
+
+
 class Fleet:
     """The stack.
 
@@ -63,8 +88,7 @@ class Fleet:
         self._environment = self._project.environment(
             {"RUCKET_SSH": machines.ssh, "XDG_RUNTIME_DIR": str(directory)}
         )
-        self._marks = 0
-        self._clients: list[S3Client] = []
+        self._marks: Marks | None = None
         os.environ.update(self._environment)  # for what looks the stack up in this process
 
     @contextmanager
@@ -75,8 +99,7 @@ class Fleet:
         with ExitStack() as stack:
             endpoints = [stack.enter_context(self._front(region)) for region in REGIONS]
             joint = replace(target, endpoints=tuple(endpoints))
-            self._clients = [connect(joint.connection(), endpoint) for endpoint in endpoints]
-            self._clients[0].create_bucket(Bucket=_MARKS)
+            self._marks = Marks([connect(joint.connection(), one) for one in endpoints])
             self.await_recovery()
             yield joint
 
@@ -149,15 +172,8 @@ class Fleet:
             timeout_s=_RECOVERY_TIMEOUT_S,
             what="all nodes to be ready",
         )
-        self._marks += 1
-        for here, there in (self._clients, self._clients[::-1]):
-            key = f"{self._marks}/{here.meta.endpoint_url}"
-            for client, call in ((here, "put_object"), (there, "head_object")):
-                wait_until(
-                    partial(_succeeds, client, call, key),
-                    timeout_s=_RECOVERY_TIMEOUT_S,
-                    what=f"{call} of {key} at {client.meta.endpoint_url}",
-                )
+        assert self._marks is not None, "the stack is up"
+        self._marks.await_replication()
 
     @property
     def _lost(self) -> str:

@@ -12,6 +12,7 @@ import platform
 import sys
 import tempfile
 import time
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -28,10 +29,12 @@ from tests.hosts.fleet import MACHINE_COUNT, PROGRESS, Fleet
 from tests.hosts.machines import Machines, missing_programs, python_of_system
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterator, Sequence
+    from contextlib import AbstractContextManager
 
     from chaos.scenario import Event
     from rucket_platform.histories.availability import Attempt
+    from tests.kubernetes.fleet import PodFleet
 
 STEPS = ("grow", "upgrade", "rollback", "reboot", "lose", "cut")
 _CLIENT_COUNT = 4
@@ -73,7 +76,7 @@ class Step:
             PROGRESS.say(f"{self.name}: {error}")
 
 
-def _steps(fleet: Fleet, options: argparse.Namespace) -> dict[str, tuple[Step, float]]:
+def _steps(fleet: Fleet | PodFleet, options: argparse.Namespace) -> dict[str, tuple[Step, float]]:
     """All there are, and how long each lasts until it is put right."""
 
     def nothing() -> None:
@@ -99,8 +102,8 @@ def _scenario(steps: Sequence[tuple[Step, float]], options: argparse.Namespace) 
         faults.append(Planned(step, at_s, lasts_s))
         at_s += lasts_s + options.calm_s
     return Scenario(
-        "hosts-proof",
-        "Hosts are added, upgraded, rebooted, lost and cut off: clients notice nothing.",
+        f"{options.substrate}-proof",
+        "Machines are added, upgraded, rebooted, lost and cut off: clients notice nothing.",
         tuple(faults),
         duration_s=at_s,
         needs=frozenset({Need.DEPLOYMENT}),
@@ -129,38 +132,50 @@ def _tell(event: Event, attempts: Sequence[Attempt]) -> None:
     PROGRESS.say(", ".join(f"{name} {value}" for name, value in told))
 
 
-def _run(options: argparse.Namespace) -> int:
+@contextmanager
+def _fleet(directory: Path, log: Path) -> Iterator[Fleet]:
     missing = missing_programs()
     if os.getuid() != 0 or missing:
         raise FaultError(f"ten machines take root here, and {', '.join(missing) or 'nothing else'}")
+    build_archive(release_name(), platform.machine(), python_of_system())
+    machines = Machines(directory / "machines", MACHINE_COUNT)
+    try:
+        yield Fleet(directory, machines, log)
+    finally:
+        machines.close()
+
+
+def _run(options: argparse.Namespace) -> int:
     check_folder(options.report)
     log = options.report.with_suffix(".log")
     log.parent.mkdir(parents=True, exist_ok=True)
     log.unlink(missing_ok=True)
-    build_archive(release_name(), platform.machine(), python_of_system())
     started = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-    with tempfile.TemporaryDirectory(prefix="rucket-proof-") as name:
-        directory = Path(name)
-        machines = Machines(directory / "machines", MACHINE_COUNT)
-        try:
-            fleet = Fleet(directory, machines, log)
-            known = _steps(fleet, options)
-            chosen = [known[step] for step in options.steps]
-            scenario = _scenario(chosen, options)
-            with fleet.entrances() as target:
-                judged = play(scenario, Stage(target, ()), options.seed, PROGRESS, _tell)
-        finally:
-            machines.close()
+    with (
+        tempfile.TemporaryDirectory(prefix="rucket-proof-") as name,
+        options.make_fleet(Path(name), log) as fleet,
+    ):
+        known = _steps(fleet, options)
+        chosen = [known[step] for step in options.steps]
+        scenario = _scenario(chosen, options)
+        with fleet.entrances() as target:
+            judged = play(scenario, Stage(target, ()), options.seed, PROGRESS, _tell)
     problems = {step.name: step.problem for step, _ in chosen if step.problem}
     judged = with_steps(judged, problems)
-    write_folder(options.report, steps_report(judged, started))
+    write_folder(options.report, steps_report(judged, started, options.substrate))
     print("\n".join(summary_lines(judged)))
     return ExitCode.PASSED if judged.passed else ExitCode.FAILED
 
 
-def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(prog="python -m tests.hosts.proof", description=__doc__)
-    parser.set_defaults(run=_run)
+def proof_parser(
+    substrate: str,
+    description: str,
+    make_fleet: Callable[[Path, Path], AbstractContextManager[Fleet | PodFleet]],
+) -> argparse.ArgumentParser:
+    """The command line of a proof; `make_fleet` gets a directory, and a file for a log."""
+    prog = f"python -m tests.{substrate}.proof"
+    parser = argparse.ArgumentParser(prog=prog, description=description)
+    parser.set_defaults(run=_run, substrate=substrate, make_fleet=make_fleet)
     parser.add_argument(
         "--steps",
         nargs="+",
@@ -182,9 +197,11 @@ def _parser() -> argparse.ArgumentParser:
         "--rate", type=positive, default=5, help="requests a second of all clients (%(default)g)"
     )
     parser.add_argument("--seed", type=int, default=1, help="of the clients' choices (%(default)s)")
-    parser.add_argument("--report", metavar="DIR", type=Path, default=Path("dist/hosts-proof"))
+    parser.add_argument(
+        "--report", metavar="DIR", type=Path, default=Path(f"dist/{substrate}-proof")
+    )
     return parser
 
 
 if __name__ == "__main__":
-    sys.exit(run_command(_parser(), None))
+    sys.exit(run_command(proof_parser("hosts", __doc__, _fleet), None))

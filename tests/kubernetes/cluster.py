@@ -8,6 +8,7 @@ import json
 import os
 import secrets
 import subprocess
+from itertools import count
 from pathlib import Path
 from typing import Any, Final
 
@@ -16,10 +17,10 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from rucket_platform.wait import wait_until
 from tests.kubernetes.commands import run, succeeds
+from tests.kubernetes.images import NEXT_ARCHIVE
 from tests.kubernetes.node import BRIDGE, GATEWAY, Node
 
 SERVICES: Final = "10.232.0.0/16"
-_NODE_COUNT: Final = 3
 _PATIENCE_S: Final = 240.0
 _LOG_LINES: Final = 8
 _DNS: Final = """.:53 {{
@@ -34,14 +35,15 @@ _DNS: Final = """.:53 {{
 class Cluster:
     """A Kubernetes that `start` brings up and `close` ends; `KUBECONFIG` leads to it."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, node_count: int = 3) -> None:
         assert len(json.loads(run("ip", "-json", "route"))) == 0, "this isn't a network of its own"
         self._directory = directory / "cluster"
         self._directory.mkdir()
         run("mount", "-t", "tmpfs", "tmpfs", self._directory)
         self._kubeconfig = Path(os.environ["KUBECONFIG"])
         self._daemons: list[subprocess.Popen[bytes]] = []
-        self.nodes = [Node(self._directory, number + 1) for number in range(_NODE_COUNT)]
+        self.nodes = [Node(self._directory, number + 1) for number in range(node_count)]
+        self._volume_numbers = count()
 
     def start(self) -> None:
         """Return once all nodes take pods."""
@@ -75,23 +77,34 @@ class Cluster:
         node.cut_power()
         self._route_services()
 
-    def add_storage_class(self, name: str, *, volumes_per_node: int, size_bytes: int) -> None:
+    def load_next_image(self) -> None:
+        """Give all nodes the image of the next release."""
+        archive = self._directory.with_name(NEXT_ARCHIVE)
+        for node in self.nodes:
+            node.run("ctr", "--namespace", "k8s.io", "images", "import", archive)
+
+    def add_storage_class(
+        self, name: str, *, volumes_per_node: int, size_bytes: int, is_default: bool = False
+    ) -> None:
         """Make a class of local volumes, each a disk of its own that has the volume's name."""
+        default = {"storageclass.kubernetes.io/is-default-class": str(is_default).lower()}
         storage_class = {
             "apiVersion": "storage.k8s.io/v1",
             "kind": "StorageClass",
-            "metadata": {"name": name},
+            "metadata": {"name": name, "annotations": default},
             "provisioner": "kubernetes.io/no-provisioner",
             "volumeBindingMode": "WaitForFirstConsumer",
             "allowVolumeExpansion": True,
         }
-        volumes = [
-            _volume(node, f"{name}-{node.name}-{number}", name, size_bytes)
-            for node in self.nodes
-            for number in range(volumes_per_node)
-        ]
-        made = {"apiVersion": "v1", "kind": "List", "items": [storage_class, *volumes]}
-        run("kubectl", "create", "-f", "-", text=json.dumps(made))
+        run("kubectl", "create", "-f", "-", text=json.dumps(storage_class))
+        for node in self.nodes * volumes_per_node:
+            self.add_volume(node, name, size_bytes)
+
+    def add_volume(self, node: Node, storage_class: str, size_bytes: int) -> None:
+        """Give a class one more."""
+        name = f"{storage_class}-{node.name}-{next(self._volume_numbers)}"
+        volume = _volume(node, name, storage_class, size_bytes)
+        run("kubectl", "create", "-f", "-", text=json.dumps(volume))
 
     def last_words(self) -> str:
         """The ends of the logs of all its programs."""

@@ -16,9 +16,9 @@ from tests.kubernetes.cluster import Cluster
 from tests.kubernetes.commands import run
 from tests.kubernetes.images import RUCKET_IMAGE
 from tests.kubernetes.local import PLACE
+from tests.kubernetes.regions import VOLUME_BYTES
 from tests.kubernetes.release import Release
 
-VOLUME_BYTES: Final = 5 << 30
 _IMAGE: Final = os.environ.get("IMAGE", "")
 _VALUES: Final = os.environ.get("VALUES", "")
 
@@ -60,5 +60,4 @@ def release(request: pytest.FixtureRequest) -> Iterator[Release]:
         if request.session.testsfailed > failed_before:
             print(made.last_words())
     finally:
-        # A local one goes as a whole.
         run("kubectl", "delete", "namespace", namespace, f"--wait={bool(_IMAGE)}")

@@ -3,6 +3,7 @@
 Rucket's is what `platform/image/Dockerfile` says, which only copies, above this machine's Python.
 """
 
+import io
 import json
 import re
 import shlex
@@ -11,6 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from rucket.state.cluster_version import NEWEST
 from rucket_platform.image.context import ContextPlan, lay_out
 from rucket_platform.substrates.turns import locked
 from tests.deploy.project import REPOSITORY
@@ -18,6 +20,9 @@ from tests.hosts.machines import python_of_system
 from tests.hosts.python_image import architecture, save_image, write_layer, write_python_layer
 
 RUCKET_IMAGE: Final = "localhost/rucket:test"
+NEXT_IMAGE: Final = "localhost/rucket:next"
+"""A release after this one: the same, with a cluster version more."""
+NEXT_ARCHIVE: Final = "next.archive"
 SANDBOX_IMAGE: Final = "localhost/sandbox:test"
 _SLEEP: Final = Path("/usr/bin/sleep")
 # For the first line of the command `rucket`, and for the chart's pause before a pod stops.
@@ -26,7 +31,7 @@ _PATH: Final = "PATH=/usr/local/bin:/usr/bin"
 
 
 def save_images(directory: Path) -> None:
-    """Write both images to `directory`, as `NAME.image`."""
+    """Write the images to `directory`; nodes load each `NAME.image` at their first start."""
     context = REPOSITORY / "dist" / "kubernetes"  # where dependencies stay for the next run
     context.mkdir(parents=True, exist_ok=True)
     plan = ContextPlan(REPOSITORY, context, architecture(), python_of_system())
@@ -36,10 +41,30 @@ def save_images(directory: Path) -> None:
         settings = _follow_dockerfile(context, own)
     write_python_layer(base, _PROGRAMS)
     save_image(directory / "rucket.image", RUCKET_IMAGE, [base, own], settings)
+    _write_next_layer(context, directory / "next.tar")
+    save_image(directory / NEXT_ARCHIVE, NEXT_IMAGE, [base, own, directory / "next.tar"], settings)
     # The process that holds a pod's namespaces has nothing to do but to be there.
     idle = {"Entrypoint": [str(_SLEEP), "infinity"], "User": "65535:65535"}
     write_layer(directory / "sandbox.tar", [_SLEEP])
     save_image(directory / "sandbox.image", SANDBOX_IMAGE, [directory / "sandbox.tar"], idle)
+
+
+def _write_next_layer(context: Path, layer: Path) -> None:
+    module = Path("app/rucket/state/cluster_version.py")
+    source = (context / module).read_text()
+    files = {
+        module: source.replace(f"NEWEST: Final = {NEWEST}", f"NEWEST: Final = {NEWEST + 1}"),
+        # By this name a layer removes a file of those below: the module's bytecode.
+        **{
+            module.parent / "__pycache__" / f".wh.{bytecode.name}": ""
+            for bytecode in (context / module.parent).glob(f"__pycache__/{module.stem}.*")
+        },
+    }
+    with tarfile.open(layer, "w") as file:
+        for path, text in files.items():
+            entry = tarfile.TarInfo(f"opt/rucket/{path}")
+            entry.size = len(text.encode())
+            file.addfile(entry, io.BytesIO(text.encode()))
 
 
 def _follow_dockerfile(context: Path, layer: Path) -> dict[str, object]:

@@ -5,7 +5,9 @@ import json
 import os
 import subprocess
 from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, closing, contextmanager
+from threading import Event
 from typing import Any, Final
 
 import boto3
@@ -15,6 +17,7 @@ from mypy_boto3_s3 import S3Client
 from rich.console import Console
 
 from rucket_platform.substrates.helm_releases import CHART
+from rucket_platform.substrates.pods import Pods
 from rucket_platform.tools.helm import ensure_helm
 from rucket_platform.tools.progress import Progress
 from rucket_platform.wait import wait_until
@@ -23,27 +26,38 @@ from tests.server_process import free_ports
 
 BUCKET: Final = "kept"
 PATIENCE_S: Final = 300
+_WRITE_PAUSE_S: Final = 0.2
 
 
 class Release:
-    """The chart, installed as `store` in a namespace.
+    """The chart, installed in a namespace.
 
     Args:
         namespace: Which is there.
         image: What pods run, as REPOSITORY:TAG.
         options: Of every `helm upgrade`.
+        name: Of its StatefulSet.
+        release: Helm's name for it.
     """
 
-    def __init__(self, namespace: str, image: str, options: Sequence[str]) -> None:
+    def __init__(
+        self,
+        namespace: str,
+        image: str,
+        options: Sequence[str],
+        name: str = "store",
+        release: str = "store",
+    ) -> None:
         self.namespace = namespace
-        self._helm = ensure_helm(Progress(Console(stderr=True)))
+        self.helm_program = ensure_helm(Progress(Console(stderr=True)))
+        self._name, self._release = name, release
         repository, _, tag = image.rpartition(":")
-        names = f"image.repository={repository},image.tag={tag},fullnameOverride=store"
+        names = f"image.repository={repository},image.tag={tag},fullnameOverride={name}"
         self._options = (*options, "--set-string", names)
 
     def helm(self, *arguments: str) -> str:
         """Runs Helm in the namespace."""
-        return run(self._helm, *arguments, "-n", self.namespace)
+        return run(self.helm_program, *arguments, "-n", self.namespace)
 
     def kubectl(self, *arguments: str) -> str:
         """Runs kubectl in the namespace."""
@@ -55,18 +69,24 @@ class Release:
 
     def upgrade(self, *values: str, wait: bool = True) -> None:
         """Installs or upgrades; with `wait`, returns once all pods are ready."""
-        command = ["upgrade", "--install", "store", str(CHART), "--timeout=10m", *self._options]
-        command += ["--wait"] if wait else []
+        command = ["upgrade", "--install", self._release, str(CHART), "--timeout=10m"]
+        command += [*self._options, *(["--wait"] if wait else [])]
         self.helm(*command, *(f"--set={value}" for value in values))
 
     def ask(self, question: str) -> dict[str, Any]:
         """What `rucket cluster` answers in the first pod."""
         command = ("rucket", "cluster", question, "-c", "/etc/rucket/rucket.toml", "-f", "json")
-        return dict(json.loads(self.kubectl("exec", "store-0", "-c", "rucket", "--", *command)))
+        pod = ("exec", f"{self._name}-0", "-c", "rucket", "--")
+        return dict(json.loads(self.kubectl(*pod, *command)))
 
     def nodes(self) -> list[str]:
         """The names of the cluster's nodes."""
         return sorted(node["name"] for node in self.ask("list-nodes")["nodes"])
+
+    def identities(self) -> dict[str, str]:
+        """Those of its pods, by their names: a pod that is made anew has another one."""
+        found = Pods(self._release, self.namespace).all()
+        return {pod["metadata"]["name"]: pod["metadata"]["uid"] for pod in found}
 
     def wait_for(self, pod: str, *, is_ready: bool) -> None:
         """Returns once Kubernetes takes `pod` for ready, or not."""
@@ -88,7 +108,7 @@ class Release:
 
     def client_of_service(self) -> AbstractContextManager[S3Client]:
         """An S3 client at the address of the Service, which only a local Kubernetes lets reach."""
-        return self._client(f"http://{self.get('service/store')['spec']['clusterIP']}")
+        return self._client(f"http://{self.get(f'service/{self._name}')['spec']['clusterIP']}")
 
     def client_of_pod(self, pod: str) -> AbstractContextManager[S3Client]:
         """The same at the address of a pod."""
@@ -103,8 +123,9 @@ class Release:
         """How its pods are, and the ends of their logs."""
         logs = ("--all-containers", "--prefix", "--ignore-errors", "--tail=30")
         commands = (
-            ("get", "pods,pvc,events", "-o", "wide"),
-            ("logs", "--selector=app.kubernetes.io/instance=store", *logs),
+            ("get", "pods,pvc", "-o", "wide"),
+            ("get", "events", "--field-selector=type=Warning"),
+            ("logs", f"--selector=app.kubernetes.io/instance={self._release}", *logs),
         )
         return "".join(
             subprocess.run(
@@ -118,7 +139,7 @@ class Release:
 
     @contextmanager
     def _client(self, endpoint: str) -> Iterator[S3Client]:
-        found = self.get("secret/store")["data"]
+        found = self.get(f"secret/{self._name}")["data"]
         keys = {name: base64.b64decode(value).decode() for name, value in found.items()}
         with closing(s3_client(endpoint, keys["access_key"], keys["secret_key"])) as client:
             wait_until(lambda: _answers(client), timeout_s=PATIENCE_S, what=endpoint)
@@ -151,6 +172,36 @@ def write_objects(client: S3Client, prefix: str, count: int) -> dict[str, bytes]
     for key, body in bodies.items():
         client.put_object(Bucket=BUCKET, Key=key, Body=body)
     return bodies
+
+
+@contextmanager
+def steady_writes(client: S3Client, prefix: str) -> Iterator[dict[str, bytes]]:
+    """Write until the block ends; give the bodies as they are acknowledged. None may fail."""
+    written: dict[str, bytes] = {}
+    enough = Event()
+
+    def write() -> None:
+        while not enough.wait(_WRITE_PAUSE_S):
+            key, body = f"{prefix}-{len(written)}", os.urandom(20_000)
+            client.put_object(Bucket=BUCKET, Key=key, Body=body)
+            written[key] = body
+
+    with ThreadPoolExecutor(1) as pool:
+        writer = pool.submit(write)
+        try:
+            yield written
+        finally:
+            enough.set()
+            writer.result()
+
+
+def await_objects(client: S3Client, bodies: Mapping[str, bytes]) -> None:
+    """Return once a region has objects that were written to another one."""
+    for key in bodies:
+        client.get_waiter("object_exists").wait(
+            Bucket=BUCKET, Key=key, WaiterConfig={"Delay": 1, "MaxAttempts": PATIENCE_S}
+        )
+    assert differing(client, bodies) == []
 
 
 def differing(client: S3Client, bodies: Mapping[str, bytes]) -> list[str]:

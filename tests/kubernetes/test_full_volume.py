@@ -1,4 +1,4 @@
-"""A volume that is full, on a local Kubernetes: `make kubernetes-proof`."""
+"""A volume that is full, on a local Kubernetes: `make kubernetes-test-all`."""
 
 import errno
 import os

@@ -1,6 +1,6 @@
 """The chart on any Kubernetes, in a namespace of its own; some minutes.
 
-On a local one by `make kubernetes-proof`; on the one that kubectl uses by
+On a local one by `make kubernetes-test-all`; on the one that kubectl uses by
 `make kubernetes-test IMAGE=registry.example.com/rucket:0.2.0 [VALUES=FILE]`.
 """
 
@@ -30,13 +30,8 @@ def test_a_cluster_grows_and_shrinks_and_keeps_its_objects(release: Release) -> 
 
     storage_class = release.get("pvc/data-store-0")["spec"]["storageClassName"]
     if release.get(f"storageclass/{storage_class}").get("allowVolumeExpansion"):
-        pods = _identities(release)
+        pods = release.identities()
         release.upgrade("persistence.size=6Gi")
         assert release.get("pvc/data-store-0")["spec"]["resources"]["requests"]["storage"] == "6Gi"
-        assert _identities(release) == pods
+        assert release.identities() == pods
         release.check("store-1", bodies)
-
-
-def _identities(release: Release) -> list[str]:
-    """A pod that is made anew has its name again, but another identity."""
-    return [release.get(f"pod/{name}")["metadata"]["uid"] for name in release.nodes()]

@@ -1,16 +1,17 @@
 """The short test of the chart on a local Kubernetes: `make kubernetes-test`."""
 
-import os
-from concurrent.futures import ThreadPoolExecutor
-from itertools import count
-from threading import Event
-
 import pytest
-from mypy_boto3_s3 import S3Client
 
 from rucket_platform.wait import wait_until
 from tests.kubernetes.cluster import Cluster
-from tests.kubernetes.release import BUCKET, PATIENCE_S, Release, differing, write_objects
+from tests.kubernetes.release import (
+    BUCKET,
+    PATIENCE_S,
+    Release,
+    differing,
+    steady_writes,
+    write_objects,
+)
 
 PODS = ("store-0", "store-1", "store-2")
 
@@ -27,26 +28,10 @@ def test_a_power_cut_of_the_leader_loses_nothing(cluster: Cluster, release: Rele
         bodies = write_objects(client, "before", 9)
         leader = _leader(release)
         node = cluster.node(places[leader])
-        written: dict[str, bytes] = {}
-        enough = Event()
-        with ThreadPoolExecutor(1) as pool:
-            writer = pool.submit(_keep_writing, client, written, enough)
-
-            def wait_for_writes() -> None:
-                goal = len(written) + 10
-                wait_until(
-                    lambda: len(written) >= goal or writer.done(),
-                    timeout_s=PATIENCE_S,
-                    what="writes to be acknowledged",
-                )
-
-            try:
-                wait_for_writes()
-                cluster.cut_power(node)
-                wait_for_writes()
-            finally:
-                enough.set()
-            writer.result()
+        with steady_writes(client, "during") as written:
+            _await_more(written)
+            cluster.cut_power(node)
+            _await_more(written)
         bodies |= written
         release.wait_for(leader, is_ready=False)
         bodies |= write_objects(client, "meanwhile", 9)
@@ -70,13 +55,9 @@ def _leader(release: Release) -> str:
     return str(found[-1])
 
 
-def _keep_writing(client: S3Client, written: dict[str, bytes], enough: Event) -> None:
-    for number in count():
-        if enough.is_set():
-            return
-        key, body = f"during-{number}", os.urandom(20_000)
-        client.put_object(Bucket=BUCKET, Key=key, Body=body)
-        written[key] = body
+def _await_more(written: dict[str, bytes]) -> None:
+    goal = len(written) + 10
+    wait_until(lambda: len(written) >= goal, timeout_s=PATIENCE_S, what="acknowledged writes")
 
 
 def _has_restarted(release: Release, pod: str) -> bool:

@@ -1,80 +1,159 @@
-"""`substrate: kubernetes` by the real engine, on a local Kubernetes: `make kubernetes-proof`."""
+"""`substrate: kubernetes` by the real engine, on a local Kubernetes: `make kubernetes-test-all`.
 
+The tests follow one another on the same stack, which each leaves well. Region eu has an endpoint
+for this machine, and us has none.
+"""
+
+import json
 from contextlib import closing
-from ipaddress import ip_network
-from pathlib import Path
 from typing import Any, Final
 
 import pytest
 from mypy_boto3_s3 import S3Client
 
 from rucket_platform.wait import wait_until
-from tests.deploy.project import Project, create_bucket
-from tests.kubernetes.cluster import SERVICES, Cluster
+from tests.deploy.project import STACK, Project, create_bucket
+from tests.kubernetes.cluster import Cluster
 from tests.kubernetes.commands import run
-from tests.kubernetes.conftest import VOLUME_BYTES
-from tests.kubernetes.images import RUCKET_IMAGE
-from tests.kubernetes.release import BUCKET, PATIENCE_S, differing, s3_client, write_objects
+from tests.kubernetes.images import NEXT_IMAGE, RUCKET_IMAGE
+from tests.kubernetes.regions import REGIONS, declare_regions, service_of
+from tests.kubernetes.release import (
+    BUCKET,
+    PATIENCE_S,
+    await_objects,
+    differing,
+    s3_client,
+    write_objects,
+)
+from tests.terminal import Terminal
 
-COMMAND_TIMEOUT_S: Final = 900.0
-STORAGE_CLASS: Final = "regions"
+pytestmark = pytest.mark.timeout(2400)
+_NODE_PORT: Final = 30080
+_FAULTS: Final = "pod-kill pod-freeze pod-cut-off pod-disk-full pod-delete"
+_ENFORCE: Final = "kubectl label --overwrite namespace eu pod-security.kubernetes.io/enforce"
 
 
-@pytest.mark.timeout(2400)
-def test_two_regions_replicate_and_one_goes(cluster: Cluster, tmp_path: Path) -> None:
-    """Each has what was written to the other, the last writes of the one that goes included."""
-    cluster.add_storage_class(STORAGE_CLASS, volumes_per_node=2, size_bytes=VOLUME_BYTES)
-    regions = [_region("eu", "eu-central-1", 50), _region("us", "us-east-1", 51)]
-    stack = {"substrate": "kubernetes", "image": RUCKET_IMAGE, "data": "delete"}
-    topology = {**stack, "start_timeout_s": 600, "replicate": True, "regions": regions}
-    project = Project(tmp_path)
+@pytest.fixture(scope="module")
+def topology(cluster: Cluster) -> dict[str, Any]:
+    """That of the stack file."""
+    declared = declare_regions(cluster)
+    pods = declared["regions"][0]["kubernetes"]
+    pods["endpoint"] = f"http://{cluster.nodes[0].address}:{_NODE_PORT}"
+    pods["values"]["service"] = {"type": "NodePort", "nodePort": _NODE_PORT}
+    return declared
+
+
+@pytest.fixture(scope="module")
+def project(topology: dict[str, Any], tmp_path_factory: pytest.TempPathFactory) -> Project:
+    """A checkout that has the stack file."""
+    made = Project(tmp_path_factory.mktemp("stack"))
+    made.declare(topology)
+    return made
+
+
+@pytest.fixture(scope="module")
+def shell(project: Project) -> Terminal:
+    """A terminal in it."""
+    return project.terminal(examples={"STACK=kubernetes": f"STACK={STACK}"})
+
+
+def test_two_regions_replicate(shell: Terminal) -> None:
+    """Each has what was written to the other, and `status` asks both by their pods."""
+    shell.type("make up STACK=kubernetes")
+
+    assert "test is up already" in shell.type("make up").out
+    with closing(_client(shell, "eu")) as eu, closing(_client(shell, "us")) as us:
+        create_bucket(eu, BUCKET)
+        await_objects(us, write_objects(eu, "eu", 9))
+        await_objects(eu, write_objects(us, "us", 9))
+    assert shell.type("make status").out.count("following") == len(REGIONS)
+    lag = shell.type("kubectl -n us exec us-0 -- rucket geo status -c /etc/rucket/rucket.toml")
+    assert "eu-central-1" in lag.out
+
+
+def test_loads_find_a_region_by_the_name_of_its_stack(shell: Terminal) -> None:
+    """A region without an endpoint is refused with the key that it lacks."""
+    load = f"make load ARGS='--stack {STACK} --concurrency 2 --duration-s 5 --region"
+
+    shell.type(f"{load} eu'")
+
+    assert "`kubernetes.endpoint` of region us" in shell.type(f"{load} us'", expect=2).err
+
+
+def test_pods_that_are_broken_on_purpose_come_back(shell: Terminal) -> None:
+    """Clients lose nothing. A namespace that forbids a cut is named with the remedy."""
+    chaos = f"make chaos ARGS='--stack {STACK} --region eu' SCENARIOS="
+    shell.type(f"{_ENFORCE}=restricted")
+    assert f"{_ENFORCE}=privileged" in shell.type(f"{chaos}pod-cut-off", expect=2).err
+    shell.type(f"{_ENFORCE}=privileged")
+
+    judged = shell.type(f"{chaos}'{_FAULTS}'")
+
+    print(judged.out)
+    assert judged.out.count("the node was ready") == len(_FAULTS.split())
+
+
+def test_an_upgrade_that_fails_stops_at_one_pod_of_one_region(
+    project: Project, topology: dict[str, Any], shell: Terminal
+) -> None:
+    """`up` names the pod and the reason, and `make rollback` mends it."""
+    missing = f"{RUCKET_IMAGE}-missing"
+    project.declare({**topology, "image": missing, "start_timeout_s": 60})
+
+    refused = shell.type("make up", expect=2).err
+
+    assert "-2 isn't ready:" in refused
+    assert "goes on as it was" in refused
+    assert _images().count(missing) == 1
+    project.declare({**topology, "image": missing})
+    shell.type("make rollback STACK=kubernetes")
+    assert set(_images()) == {RUCKET_IMAGE}
+
+
+def test_an_upgrade_goes_back_until_it_is_finished(
+    cluster: Cluster, project: Project, topology: dict[str, Any], shell: Terminal
+) -> None:
+    """Afterwards the image before refuses the data in one pod, and `make up` mends that."""
+    cluster.load_next_image()
+    topology["image"] = NEXT_IMAGE
     project.declare(topology)
 
-    project.run("up", timeout_s=COMMAND_TIMEOUT_S)
+    assert "upgrade of eu, us not finished" in shell.type("make up").out
+    assert shell.type("make finish STACK=kubernetes").out.count("is finished") == len(REGIONS)
 
-    assert "test is up already" in project.run("up", timeout_s=COMMAND_TIMEOUT_S).out
-    outputs = project.regions()
-    with closing(_client("eu", outputs)) as eu, closing(_client("us", outputs)) as us:
-        create_bucket(eu, BUCKET)
-        bodies = write_objects(eu, "eu", 9)
-        _wait_for(us, bodies)
-        bodies |= write_objects(us, "us", 9)
-        _wait_for(eu, bodies)
+    project.declare({**topology, "start_timeout_s": 90})
+    assert "the upgrade is finished, so" in shell.type("make rollback", expect=2).err
+    project.declare(topology)
+    assert "not finished" not in shell.type("make up").out
+    assert set(_images()) == {NEXT_IMAGE}
 
-        bodies |= write_objects(us, "last", 9)
-        project.declare({**topology, "regions": regions[:1]})
-        project.run("up", timeout_s=COMMAND_TIMEOUT_S)
+
+def test_a_region_goes_once_the_other_has_all_that_it_had(
+    project: Project, topology: dict[str, Any], shell: Terminal
+) -> None:
+    """Its last writes included; `make down` leaves neither pods nor claims."""
+    with closing(_client(shell, "eu")) as eu, closing(_client(shell, "us")) as us:
+        bodies = write_objects(us, "last", 9)
+        project.declare({**topology, "regions": topology["regions"][:1]})
+        shell.type("make up")
         assert differing(eu, bodies) == []
 
-    project.run("down", timeout_s=COMMAND_TIMEOUT_S)
+    shell.type("make down")
     wait_until(
-        lambda: not any(run("kubectl", "-n", name, "get", "pods,pvc") for name in ("eu", "us")),
+        lambda: not any(run("kubectl", "-n", name, "get", "pods,pvc") for name in REGIONS),
         timeout_s=PATIENCE_S,
         what="pods and claims to be gone",
     )
 
 
-def _region(name: str, s3_region: str, address: int) -> dict[str, Any]:
-    pods = {
-        "namespace": name,
-        "replicas": 3,
-        "region_address": str(ip_network(SERVICES)[address]),
-        "values": {"persistence": {"size": "5Gi", "storageClass": STORAGE_CLASS}},
-    }
-    settings = {"server": {"workers": 1}}
-    return {"name": name, "s3_region": s3_region, "kubernetes": pods, "settings": settings}
+def _images() -> list[str]:
+    path = "-o=jsonpath={.items[*].spec.containers[0].image}"
+    return [
+        one for name in REGIONS for one in run("kubectl", "-n", name, "get", "pods", path).split()
+    ]
 
 
-def _client(name: str, outputs: dict[str, dict[str, Any]]) -> S3Client:
-    address = run("kubectl", "-n", name, "get", "service", name, "-o=jsonpath={.spec.clusterIP}")
-    region = outputs[name]
+def _client(shell: Terminal, name: str) -> S3Client:
+    region = json.loads(shell.type("make -s outputs SHOW_SECRETS=1").out)["regions"][name]
     keys = (region["access_key_id"], region["secret_access_key"])
-    return s3_client(f"http://{address}", *keys, region=region["s3_region"])
-
-
-def _wait_for(client: S3Client, bodies: dict[str, bytes]) -> None:
-    for key in bodies:
-        client.get_waiter("object_exists").wait(
-            Bucket=BUCKET, Key=key, WaiterConfig={"Delay": 1, "MaxAttempts": PATIENCE_S}
-        )
-    assert differing(client, bodies) == []
+    return s3_client(service_of(name), *keys, region=region["s3_region"])

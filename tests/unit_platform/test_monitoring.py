@@ -176,6 +176,34 @@ def test_prometheus_understands_the_queries_of_dashboards(tmp_path: Path) -> Non
 
 
 @_needs_promtool
+def test_a_node_that_is_not_ready_adds_no_failed_requests(tmp_path: Path) -> None:
+    """Health checks, which it answers 503, may be many more than the requests of clients."""
+    (panel,) = [panel for where, panel in _panels() if where == "fleet.json: Requests that fail"]
+    rises = {("Health", 503): 600, ("GetObject", 200): 180, ("GetObject", 500): 60}
+    series = [
+        {
+            "series": f'rucket_requests_total{{region="eu", operation="{name}", status="{code}"}}',
+            "values": f"0+{rise}x10",
+        }
+        for (name, code), rise in rises.items()
+    ]
+    expected = {
+        "expr": panel["targets"][0]["expr"].replace("$__rate_interval", "5m"),
+        "eval_time": "10m",
+        "exp_samples": [{"labels": '{region="eu"}', "value": 0.25}],
+    }
+    test = {"interval": "1m", "input_series": series, "promql_expr_test": [expected]}
+    file = tmp_path / "test.yaml"
+    file.write_text(json.dumps({"tests": [test]}))
+
+    done = subprocess.run(
+        ["promtool", "test", "rules", file], check=False, capture_output=True, text=True
+    )
+
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@_needs_promtool
 def test_alerts_fire_when_they_should_and_are_quiet_otherwise() -> None:
     """As Prometheus itself computes them."""
     done = subprocess.run(

@@ -32,7 +32,6 @@ EXEMPT: Final = {
     ".venv/bin/pip install -r infra/aws/requirements.txt": "changes the tests' own environment",
     "(cd infra/aws && pulumi plugin install)": "downloads the provider for AWS",
     "make up STACK=aws": "takes an account of AWS; the program is tested on Pulumi's mocks",
-    "make status STACK=aws": "takes an account of AWS",
     "make down STACK=aws": "takes an account of AWS",
     "sudo resize2fs $(findmnt -no SOURCE /mnt/rucket)": "takes a volume of AWS",
 }

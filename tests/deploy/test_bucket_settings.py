@@ -1,5 +1,8 @@
 """How buckets are configured by the stack file."""
 
+import json
+import os
+import shlex
 from pathlib import Path
 from typing import Any
 
@@ -8,10 +11,16 @@ import pytest
 import yaml
 from botocore.exceptions import ClientError
 
+from tests.clients.locked_environments import AWS_CLI, provide
 from tests.deploy.project import REPOSITORY, Project, region, s3_client
 from tests.server_process import free_ports
 
 EXAMPLE = REPOSITORY / "infra" / "Pulumi.buckets.yaml"
+_ONLY_THIS_REGION = {
+    "AWS_EC2_METADATA_DISABLED": "true",
+    "AWS_CONFIG_FILE": os.devnull,
+    "AWS_SHARED_CREDENTIALS_FILE": os.devnull,
+}
 
 
 def test_the_example_does_what_it_says(project: Project) -> None:
@@ -40,7 +49,7 @@ def test_the_example_does_what_it_says(project: Project) -> None:
 
 def test_settings_change_in_place_heal_and_go(project: Project) -> None:
     """A change, a hand's change and a removed key each reach the bucket; objects stay, and so does
-    what was never declared.
+    what was never declared. What the AWS CLI prints of one bucket can be declared for another.
     """
     home = region("home", buckets=[{"name": "photos", "tags": {"team": "web"}}])
     project.declare({"regions": [home]})
@@ -51,10 +60,18 @@ def test_settings_change_in_place_heal_and_go(project: Project) -> None:
     s3.put_bucket_cors(Bucket="photos", CORSConfiguration=cors)  # type: ignore[arg-type]
     s3.put_bucket_tagging(Bucket="photos", Tagging={"TagSet": [{"Key": "by", "Value": "hand"}]})
 
+    terminal = project.terminal(_ONLY_THIS_REGION, {"aws ": f"{_aws_cli()} "})
+    terminal.type('eval "$(make -s credentials REGION=home)"')
+    printed = terminal.type(
+        f"aws s3api get-bucket-cors --bucket photos --endpoint-url {s3.meta.endpoint_url}"
+    )
+
     home["buckets"][0]["versioning"] = "Enabled"
+    home["buckets"].append({"name": "alike", "cors": json.loads(printed.out)})
     project.declare({"regions": [home]})
     changed = project.run("up")
     tags = s3.get_bucket_tagging(Bucket="photos")["TagSet"]
+    alike = s3.get_bucket_cors(Bucket="alike")["CORSRules"]
     home["buckets"] = [{"name": "photos"}]
     project.declare({"regions": [home]})
     project.run("up")
@@ -64,7 +81,7 @@ def test_settings_change_in_place_heal_and_go(project: Project) -> None:
     assert s3.get_bucket_versioning(Bucket="photos")["Status"] == "Suspended"
     with pytest.raises(ClientError, match="NoSuchTagSet"):
         s3.get_bucket_tagging(Bucket="photos")
-    assert s3.get_bucket_cors(Bucket="photos")["CORSRules"] == cors["CORSRules"]
+    assert s3.get_bucket_cors(Bucket="photos")["CORSRules"] == cors["CORSRules"] == alike
     assert s3.get_object(Bucket="photos", Key="cat.jpg")["Body"].read() == b"miaow"
 
 
@@ -78,6 +95,10 @@ def test_a_wrong_setting_is_named_before_anything_changes(project: Project) -> N
     place = "regions[0].buckets[1].cors.CORSRules[0].AllowedOrigins"
     assert f"Pulumi.test.yaml: {place}: is missing" in refused.all
     assert project.processes() == []
+
+
+def _aws_cli() -> str:
+    return shlex.join(provide(AWS_CLI, lambda _line: None))
 
 
 def _example(path: Path) -> dict[str, Any]:

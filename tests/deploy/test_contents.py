@@ -1,10 +1,13 @@
 """What lives in a region: buckets, users and their access keys."""
 
 import json
+import shutil
+
+import pytest
 
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection
-from tests.deploy.project import Project, region, s3_client
+from tests.deploy.project import Project, create_bucket, region, s3_client
 
 
 def test_buckets_and_users_follow_the_stack_file(project: Project) -> None:
@@ -58,29 +61,39 @@ def test_down_and_up_give_back_contents_on_kept_data(project: Project) -> None:
     assert body == b"miaow"
 
 
+@pytest.mark.skipif(shutil.which("jq") is None, reason="jq isn't installed")
 def test_what_exists_can_be_imported(project: Project) -> None:
-    """`pulumi import` takes over a bucket, a user and a key that were made by hand."""
-    home = region("home", buckets=[{"name": "declared"}])
-    project.declare({"regions": [home]})
+    """`pulumi import` takes over a bucket and a user that were made by hand; declared then, they
+    are the same resources.
+    """
+    eu = region("eu", buckets=[{"name": "declared"}])
+    project.declare({"regions": [eu]})
     project.run("up")
-    outputs = project.regions()["home"]
-    s3_client(outputs).create_bucket(
-        Bucket="byhand",
-        CreateBucketConfiguration={"LocationConstraint": "home"},  # type: ignore[typeddict-item]
-    )
+    outputs = project.regions()["eu"]
+    create_bucket(s3_client(outputs), "photos")
     _admin(outputs).create_user("bob", display_name="Bob", email=None)
 
-    provider = _urn(project, "pulumi:providers:rucket", "home")
-    for kind, name in (("Bucket", "byhand"), ("User", "bob")):
-        project.pulumi(
-            *("import", f"rucket:platform:{kind}", f"imported-{name}", name),
-            *("--provider", f"home={provider}"),
-            *("--yes", "--protect=false", "--generate-code=false"),
-        )
-    urns = [resource["urn"] for resource in _resources(project)]
+    project.terminal({"PULUMI_SKIP_CONFIRMATIONS": "true"}).type(
+        'eval "$(make -s env)"; cd infra\n'
+        "region=$(pulumi stack export | jq -r '.deployment.resources[] | "
+        'select(.type=="rucket:platform:Region" and (.urn|endswith("::eu"))).urn\')\n'
+        "provider=$(pulumi stack export | jq -r '.deployment.resources[] | "
+        'select(.type=="pulumi:providers:rucket" and (.urn|endswith("::eu"))).urn\')\n'
+        "pulumi import rucket:platform:Bucket eu-photos photos --parent region=$region "
+        "--provider provider=$provider --protect=false --generate-code=false\n"
+        "pulumi import rucket:platform:User eu-bob bob --parent region=$region "
+        "--provider provider=$provider --protect=false --generate-code=false"
+    )
+    eu["buckets"].append({"name": "photos"})
+    eu["users"] = [{"name": "bob", "display_name": "Bob", "access_keys": 0}]
+    project.declare({"regions": [eu]})
+    declared = project.run("up")
 
-    assert any(urn.endswith("Bucket::imported-byhand") for urn in urns)
-    assert any(urn.endswith("User::imported-bob") for urn in urns)
+    for resource in ("bucket eu-photos", "user eu-bob"):
+        for effect in ("created", "replaced", "removed"):
+            assert f"{resource} {effect}" not in declared.err
+    assert _urn(project, "rucket:platform:Bucket", "eu-photos")
+    assert _urn(project, "rucket:platform:User", "eu-bob")
 
 
 def test_a_node_that_runs_can_be_imported(project: Project) -> None:

@@ -95,6 +95,20 @@ def test_a_stack_at_work_is_left_alone(project: Project, tmp_path: Path) -> None
     assert "its lock is removed" in broken.err
 
 
+def test_a_lock_is_cancelled_by_who_types_pulumi(project: Project) -> None:
+    """The engine itself doesn't look whether the holder lives."""
+    project.declare({"regions": [region("eu")]})
+    terminal = project.terminal()
+    terminal.type('eval "$(make -s env)"; cd infra')
+    _lock(project, os.getpid())
+
+    refused = terminal.type("! pulumi refresh --yes")
+    terminal.type("pulumi cancel --yes")
+
+    assert "the stack is currently locked" in refused.all
+    terminal.type("pulumi refresh --yes")
+
+
 def test_a_wrong_passphrase_is_named(project: Project) -> None:
     """With another passphrase file the secrets can't be read, and that is what is said."""
     project.declare({"regions": [region("eu")]})
@@ -147,7 +161,7 @@ def test_a_wrong_topology_names_the_key(project: Project) -> None:
 def _lock(project: Project, pid: int) -> None:
     locks = project.state / "pulumi/state/.pulumi/locks/organization/rucket" / STACK
     locks.mkdir(parents=True, exist_ok=True)
-    body = {"pid": pid, "hostname": socket.gethostname(), "timestamp": "today"}
+    body = {"pid": pid, "hostname": socket.gethostname(), "timestamp": "2026-01-01T00:00:00Z"}
     (locks / "of-a-test.json").write_text(json.dumps(body))
 
 

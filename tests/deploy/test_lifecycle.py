@@ -26,38 +26,44 @@ pytestmark = on_every_substrate
 def test_a_second_up_changes_nothing_and_nodes_outlive_the_command(project: Project) -> None:
     """Two regions come up, keep running when `up` has ended, and stay as they are."""
     project.declare({"regions": [region("eu"), region("us")]})
+    terminal = project.terminal()
 
-    first = project.run("up")
+    first = terminal.type("make up")
     before = {name: project.pid(name, f"{name}-1") for name in ("eu", "us")}
-    second = project.run("up")
+    second = terminal.type("make up")
 
     assert "node eu-eu-1 created" in first.err
     assert "test is up already" in second.out
     assert before == {name: project.pid(name, f"{name}-1") for name in ("eu", "us")}
     assert all(psutil.Process(pid).is_running() for pid in before.values())
-    status = project.run("status")
-    assert status.out.count("running") == 2
+    assert terminal.type("make status").out.count("running") == 2
 
 
 def test_secrets_are_masked_private_and_encrypted(project: Project) -> None:
     """No secret is printed unasked, readable for others, or in clear in the state."""
     project.declare({"regions": [region("eu")]})
+    terminal = project.terminal()
     up = project.run("up")
     secret = project.regions()["eu"]["secret_access_key"]
 
-    masked = json.loads(project.run("outputs").out)["regions"]["eu"]
-    plain = project.pulumi("up", "--yes", "--diff")
+    masked = json.loads(terminal.type("make outputs").out)["regions"]["eu"]
+    terminal.type('eval "$(make -s credentials REGION=eu)"')
+    terminal.type('eval "$(make -s env)"; cd infra')
+    plain = terminal.type("pulumi up --yes --diff")
+    of_the_engine = terminal.type("pulumi stack output")
     checkpoint = project.state / "pulumi" / "state" / ".pulumi" / "stacks" / "rucket"
     config = project.node_directory("eu", "eu-1") / "rucket.toml"
 
     assert masked["secret_access_key"] == "********"
     assert {"endpoints", "access_key_id", "metrics"} <= masked.keys()
-    assert secret not in up.all + plain.all
+    assert masked["endpoints"][0] in of_the_engine.out
+    assert secret not in up.all + plain.all + of_the_engine.all
     assert secret not in (checkpoint / f"{STACK}.json").read_text()
     assert secret in config.read_text()
     for private in (config, project.state / "pulumi" / "passphrase"):
         assert stat.S_IMODE(private.stat().st_mode) == 0o600
-    assert secret in project.run("credentials", "--region", "eu").out
+    assert terminal.environment["AWS_SECRET_ACCESS_KEY"] == secret
+    assert terminal.environment["AWS_ENDPOINT_URL_S3"] == masked["endpoints"][0]
 
 
 def test_preview_tells_a_restart_from_a_replacement(project: Project) -> None:
@@ -72,11 +78,12 @@ def test_preview_tells_a_restart_from_a_replacement(project: Project) -> None:
     eu["settings"]["logging"] = {"level": "debug"}
     (eu["nodes"][0]["port"],) = free_ports(1)
     project.declare({"regions": [eu, us]})
-    in_place = project.pulumi("preview", "--diff")
+    terminal = project.terminal()
+    in_place = terminal.type('eval "$(make -s env)"; cd infra; pulumi preview --diff')
     project.run("up")
     eu["nodes"][0]["devices"] = [{"path": "elsewhere"}]
     project.declare({"regions": [eu, us]})
-    replaced = project.pulumi("preview")
+    replaced = terminal.type("pulumi preview")
     project.run("up")
 
     assert "~ 1 to update" in in_place.out
@@ -153,7 +160,7 @@ def test_down_keeps_data_and_credentials_until_told_otherwise(project: Project) 
     create_bucket(client, "photos")
     client.put_object(Bucket="photos", Key="cat.jpg", Body=b"miaow")
 
-    project.run("down")
+    project.terminal().type("make down")
     left = project.processes()
     project.run("up")
     kept = client.get_object(Bucket="photos", Key="cat.jpg")["Body"].read()

@@ -61,7 +61,7 @@ def test_regions_hold_the_same_come_and_go(project: Project) -> None:
     project.declare({"data": "delete", "regions": [{**ap, "nodes": [separate]}]})
     assert "leave `replicate: true`" in project.pulumi("preview", expect=1).all
     project.declare({**together, "regions": [ap]})
-    project.run("up", extra={"RUCKET_LOST_REGIONS": "us"})
+    project.terminal().type("RUCKET_LOST_REGIONS=us make up")
     anywhere = s3_client({**outputs["us"], "endpoints": [f"http://{LOOPBACK}:{port}"]})
 
     assert anywhere.list_objects_v2(Bucket="photos", Prefix="last/")["KeyCount"] == 50

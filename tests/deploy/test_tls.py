@@ -26,7 +26,7 @@ def test_clients_trust_the_authority_of_the_stack(project: Project) -> None:
     project.run("up")
     pid = project.pid("eu", "eu-1")
     outputs = json.loads(project.run("outputs").out)
-    exports = project.run("credentials").out
+    exports = project.terminal().type("make credentials").out
     seen = _run_with(exports, LIST_BUCKETS)
 
     assert seen == "photos"

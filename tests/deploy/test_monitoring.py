@@ -1,38 +1,254 @@
-"""Prometheus comes and goes with the regions, with the real engine, server and Prometheus."""
+"""A stack's Prometheus, dashboards and alerts, with the real engine, servers and Prometheus."""
 
 import shutil
-from typing import Any
+import socket
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
+from http import HTTPStatus
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from threading import Thread
+from typing import Any, Final
+from urllib.parse import urlsplit
 
-import httpx
 import pytest
+from botocore.exceptions import BotoCoreError, ClientError
+from mypy_boto3_s3 import S3Client
 
+from rucket_platform.errors import WaitTimeout
 from rucket_platform.wait import wait_until
-from tests.deploy.project import Project, region
+from tests.deploy import queries
+from tests.deploy.project import LOOPBACK, Project, Topology, region, region_of_three, s3_client
+from tests.deploy.queries import Alert, PanelQuery, Prometheus, Selector
 from tests.server_process import free_ports
 
-PATIENCE_S = 60.0
+PATIENCE_S: Final = 240.0
+NODES: Final = {("eu", "eu-1"), ("eu", "eu-2"), ("eu", "eu-3"), ("us", "us-1")}
+IN_FLIGHT_MAX: Final = 4
+
+OF_CLUSTERS: Final = {
+    f"region: {title}"
+    for title in (
+        *("Leader", "Voters in reach", "Nodes not ready", "Blobs that lack copies"),
+        *("Nodes in reach", "Entries behind", "Elections", "Clocks", "Repair"),
+    )
+}
+"""Panels that are empty for a region of one node."""
+
+NOT_PROVOKED: Final = {
+    "rucket_hlc_waits_total": "begins with the first wait, and these regions have the same clock",
+    "rucket_storage_device_undrainable": "is only there for a device that is being drained",
+}
+"""Metrics of which this fleet need have no series, each with the reason."""
 
 
 @pytest.mark.skipif(shutil.which("prometheus") is None, reason="prometheus isn't installed")
-def test_a_stack_is_watched_as_long_as_it_runs(project: Project) -> None:
-    """All of its nodes are asked, and `status` says where Prometheus is."""
+@pytest.mark.timeout(900)
+def test_dashboards_and_alerts_find_what_they_ask_for_while_a_stack_runs(project: Project) -> None:
+    """A cluster and a single node replicate, are used, and have their troubles. Each query has
+    numbers for each region and node, or its panel says why not.
+    """
     port, grafana_port = free_ports(2)
-    monitoring = {"port": port, "grafana_port": grafana_port}
-    regions = [region("eu"), region("us")]
-    project.declare({"data": "delete", "monitoring": monitoring, "regions": regions})
+    url = f"http://{LOOPBACK}:{port}"
+    with _webhook() as webhook, closing(Prometheus(url)) as prometheus:
+        monitoring = {"port": port, "grafana_port": grafana_port}
+        project.declare({"monitoring": monitoring, **_fleet(webhook, project.directory)})
+        up = project.run("up", timeout_s=PATIENCE_S)
+        traffic = _Traffic(project)
+        wait_until(
+            lambda: _nodes([labels for labels, _ in prometheus.now("up == 1")]) == NODES,
+            timeout_s=PATIENCE_S,
+            what="metrics of all nodes",
+        )
+        offered = queries.choices(prometheus, queries.dashboards()["node"])
+        panels = queries.panel_queries(prometheus)
+        empty = [panel for panel in panels if _is_rightly_empty(panel)]
+        asked = [*(set(panels) - set(empty)), *_selectors(), *_alerts()]
+        faults = _lasting_faults(prometheus, asked, traffic.once)
+        rules = [rule for group in prometheus.ask("rules")["groups"] for rule in group["rules"]]
 
-    up = project.run("up")
-    url = f"http://127.0.0.1:{port}"
-    status = project.run("status")
-
-    def answering() -> set[str]:
-        query: Any = httpx.get(f"{url}/api/v1/query", params={"query": "up == 1"}, trust_env=False)
-        return {one["metric"]["node"] for one in query.json()["data"]["result"]}
-
-    assert f"Prometheus: {url}" in up.out
-    assert f"monitoring {url}" in status.out
-    wait_until(
-        lambda: answering() == {"eu-1", "us-1"}, timeout_s=PATIENCE_S, what="metrics of both nodes"
-    )
-    project.run("down")
+        assert not faults, "\n".join(f"{one} {fault}" for one, fault in faults.items())
+        assert _nodes(offered) == NODES
+        assert [one for one in empty if one.fault(prometheus) and not one.no_value] == []
+        assert {rule["name"] for rule in rules} == {alert.name for alert in queries.alerts()}
+        assert [rule for rule in rules if rule["health"] == "err"] == []
+        assert [alert for alert in prometheus.ask("alerts")["alerts"] if _has_gaps(alert)] == []
+        assert f"Prometheus: {url}" in up.out
+        # It fails where a node is slow to answer, which is not what is tried here.
+        assert f"monitoring {url}" in project.terminal().type("make status || true").out
+        project.run("down", timeout_s=PATIENCE_S)
     assert project.processes() == []
+
+
+def _fleet(webhook: str, directory: Path) -> Topology:
+    """Two regions that use all of which there are metrics."""
+    buckets = [
+        {"name": name, "versioning": "Enabled", "force_destroy": True}
+        for name in ("photos", "copies", "refusing")
+    ]
+    eu = region_of_three("eu", buckets=[*buckets, {"name": "plain", "force_destroy": True}])
+    us = region("us")
+    for one in (eu, us):
+        backups = directory / f"backups-{one['name']}"
+        backups.mkdir()
+        one["settings"]["backup"] = {"target": str(backups)}
+        for node in one["nodes"]:
+            (node["geo_port"],) = free_ports(1)
+    us["settings"]["server"]["requests_in_flight_max"] = IN_FLIGHT_MAX
+    settings = {
+        "events": {"sink": "webhook", "url": webhook},
+        "storage.access_logs": {"interval_s": 1},
+    }
+    return {"data": "delete", "replicate": True, "settings": settings, "regions": [eu, us]}
+
+
+class _Traffic:
+    """Clients of all nodes, whose requests succeed, are wrong, are too many, and meet damage."""
+
+    def __init__(self, project: Project) -> None:
+        self._clients = [
+            s3_client({**found, "endpoints": [endpoint]})
+            for _, found in sorted(project.regions().items())
+            for endpoint in found["endpoints"]
+        ]
+        self._data = project.node_directory("us", "us-1") / "data"
+        first, self._single = self._clients[0], self._clients[-1]
+        # Neither takes what it is sent: one lacks the policy for logs, and one versioning.
+        logging: Any = {"LoggingEnabled": {"TargetBucket": "copies", "TargetPrefix": "logs/"}}
+        replication: Any = {"Role": "any", "Rules": [_rule(1, "copies"), _rule(2, "refusing")]}
+        _insist(first.put_bucket_logging, Bucket="photos", BucketLoggingStatus=logging)
+        _insist(first.put_bucket_replication, Bucket="photos", ReplicationConfiguration=replication)
+        suspended: Any = {"Status": "Suspended"}
+        _insist(first.put_bucket_versioning, Bucket="refusing", VersioningConfiguration=suspended)
+        _insist(self._single.put_object, Bucket="plain", Key="lost", Body=bytes(3_000_000))
+        _insist(first.head_object, Bucket="plain", Key="lost")
+
+    def once(self) -> None:
+        """Some requests to each node. On a busy machine any may fail, which is traffic too."""
+        for client in self._clients:
+            with suppress(BotoCoreError, ClientError):
+                client.put_object(Bucket="photos", Key="cat.jpg", Body=bytes(10_000))
+                client.get_object(Bucket="photos", Key="cat.jpg")["Body"].read()
+                client.get_object(Bucket="photos", Key="no-such-key")
+        for blob in self._data.glob("**/blobs/files/*/*"):
+            blob.unlink(missing_ok=True)
+        with suppress(BotoCoreError, ClientError):
+            self._single.get_object(Bucket="plain", Key="lost")["Body"].read()
+        with suppress(OSError):
+            _overload(self._single)
+
+
+def _overload(client: S3Client) -> None:
+    """Begin more uploads than the server takes; each is told to go on, or to slow down."""
+    url = urlsplit(client.generate_presigned_url("put_object", {"Bucket": "plain", "Key": "slow"}))
+    head = (
+        f"PUT {url.path}?{url.query} HTTP/1.1\r\nHost: {url.netloc}\r\n"
+        "Content-Length: 1000\r\nExpect: 100-continue\r\n\r\n"
+    )
+    with ExitStack() as uploads:
+        for _ in range(IN_FLIGHT_MAX + 1):
+            upload = uploads.enter_context(socket.create_connection((LOOPBACK, url.port), 10))
+            upload.sendall(head.encode())
+            upload.recv(1024)
+
+
+def _rule(priority: int, bucket: str) -> dict[str, Any]:
+    return {
+        "ID": bucket,
+        "Priority": priority,
+        "Filter": {},
+        "Status": "Enabled",
+        "DeleteMarkerReplication": {"Status": "Disabled"},
+        "Destination": {"Bucket": f"arn:aws:s3:::{bucket}"},
+    }
+
+
+def _insist(request: Callable[..., object], **arguments: Any) -> None:
+    """Repeat a request until it succeeds: what it needs may be on its way from another region."""
+    errors: list[Exception] = []
+
+    def succeeds() -> bool:
+        try:
+            request(**arguments)
+        except (BotoCoreError, ClientError) as error:
+            errors.append(error)
+            return False
+        return True
+
+    try:
+        wait_until(succeeds, timeout_s=PATIENCE_S, what=request.__name__)
+    except WaitTimeout as timeout:
+        raise timeout from errors[-1]
+
+
+def _lasting_faults(
+    prometheus: Prometheus, asked: list[PanelQuery | Selector | Alert], use: Callable[[], None]
+) -> dict[PanelQuery | Selector | Alert, str]:
+    """Those that don't go while the fleet is used after each scrape; a rate takes two of them."""
+    faults = dict.fromkeys(asked, "wasn't asked")
+    last_scrapes: list[float] = []
+
+    def are_gone() -> bool:
+        nonlocal faults, last_scrapes
+        scrapes = sorted(value for _, value in prometheus.now("timestamp(up)"))
+        if scrapes != last_scrapes:
+            last_scrapes = scrapes
+            use()
+            faults = {one: fault for one in faults if (fault := one.fault(prometheus))}
+        return not faults
+
+    with suppress(WaitTimeout):
+        wait_until(are_gone, timeout_s=PATIENCE_S, what="answers to all queries")
+    return faults
+
+
+def _selectors() -> set[Selector]:
+    expressions = [alert.expression for alert in queries.alerts()]
+    for dashboard in queries.dashboards().values():
+        expressions += [target["expr"] for _, target in queries.targets(dashboard)]
+    found = {selector for expression in expressions for selector in queries.selectors(expression)}
+    return {Selector(selector) for selector in found - NOT_PROVOKED.keys()}
+
+
+def _alerts() -> list[Alert]:
+    """Those that have a metric with series."""
+    return [
+        alert
+        for alert in queries.alerts()
+        if set(queries.selectors(alert.expression)) - NOT_PROVOKED.keys()
+    ]
+
+
+def _is_rightly_empty(query: PanelQuery) -> bool:
+    is_of_a_single_node = query.region == "us" and query.panel in OF_CLUSTERS
+    return is_of_a_single_node or any(name in query.expression for name in NOT_PROVOKED)
+
+
+def _has_gaps(alert: dict[str, Any]) -> bool:
+    """Whether a label or value that its texts name came out as nothing."""
+    texts = alert["annotations"].values()
+    return any("  " in text or "<" in text or text != text.strip() for text in texts)
+
+
+def _nodes(found: list[dict[str, str]]) -> set[tuple[str, str]]:
+    return {(labels["region"], labels["node"]) for labels in found}
+
+
+class _Receiver(BaseHTTPRequestHandler):
+    def do_POST(self) -> None:
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.send_response_only(HTTPStatus.NO_CONTENT)
+        self.end_headers()
+
+
+@contextmanager
+def _webhook() -> Iterator[str]:
+    """The URL of one that takes all events."""
+    with ThreadingHTTPServer((LOOPBACK, 0), _Receiver) as server:
+        thread = Thread(target=server.serve_forever)
+        thread.start()
+        try:
+            yield f"http://{LOOPBACK}:{server.server_port}"
+        finally:
+            server.shutdown()
+            thread.join()

@@ -43,6 +43,7 @@ def test_buckets_and_users_follow_the_stack_file(project: Project) -> None:
     assert _admin(outputs).find_user("alice") is None
 
 
+@pytest.mark.long
 def test_down_and_up_give_back_contents_on_kept_data(project: Project) -> None:
     """With kept data, declared buckets and users survive a `down`, with objects and keys."""
     home = region("home", buckets=[{"name": "photos"}], users=[{"name": "alice"}])
@@ -96,6 +97,7 @@ def test_what_exists_can_be_imported(project: Project) -> None:
     assert _urn(project, "rucket:platform:User", "eu-bob")
 
 
+@pytest.mark.long
 def test_a_node_that_runs_can_be_imported(project: Project) -> None:
     """A lost state is no lost node: the node is taken over as it runs."""
     project.declare({"regions": [region("eu")]})

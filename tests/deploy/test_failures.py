@@ -11,10 +11,11 @@ import psutil
 import pytest
 
 from rucket_platform.wait import wait_until
-from tests.deploy.project import LOOPBACK, STACK, Project, on_every_substrate, region
+from tests.deploy.long_runs import on_every_substrate_in_long_runs
+from tests.deploy.project import LOOPBACK, STACK, Project, region
 
 
-@on_every_substrate
+@on_every_substrate_in_long_runs
 def test_a_failed_start_reports_the_last_log_lines(project: Project) -> None:
     """A setting that the server refuses fails the `up` with the server's own words."""
     wrong = region("eu")
@@ -28,7 +29,7 @@ def test_a_failed_start_reports_the_last_log_lines(project: Project) -> None:
     assert not any("eu-1" in " ".join(one.cmdline()) for one in project.processes())
 
 
-@on_every_substrate
+@on_every_substrate_in_long_runs
 def test_a_port_in_use_names_its_holder(project: Project) -> None:
     """A node whose port is taken is not started, and the holder is named."""
     eu = region("eu")
@@ -42,7 +43,7 @@ def test_a_port_in_use_names_its_holder(project: Project) -> None:
     assert "stack test is up" in repeated.out
 
 
-@on_every_substrate
+@on_every_substrate_in_long_runs
 def test_an_interrupted_up_can_be_repeated(project: Project) -> None:
     """An engine killed while nodes start leaves a lock and nodes; the next `up` takes them over."""
     project.declare({"regions": [region("eu"), region("us")]})

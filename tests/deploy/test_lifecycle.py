@@ -8,8 +8,10 @@ import os
 import stat
 
 import psutil
+import pytest
 
 from rucket_platform.substrates.process_identity import identify, living_process
+from tests.deploy.long_runs import on_every_substrate_in_long_runs
 from tests.deploy.project import (
     STACK,
     Project,
@@ -20,9 +22,8 @@ from tests.deploy.project import (
 )
 from tests.server_process import free_ports
 
-pytestmark = on_every_substrate
 
-
+@on_every_substrate_in_long_runs
 def test_a_second_up_changes_nothing_and_nodes_outlive_the_command(project: Project) -> None:
     """Two regions come up, keep running when `up` has ended, and stay as they are."""
     project.declare({"regions": [region("eu"), region("us")]})
@@ -39,6 +40,7 @@ def test_a_second_up_changes_nothing_and_nodes_outlive_the_command(project: Proj
     assert terminal.type("make status").out.count("running") == 2
 
 
+@on_every_substrate_in_long_runs
 def test_secrets_are_masked_private_and_encrypted(project: Project) -> None:
     """No secret is printed unasked, readable for others, or in clear in the state."""
     project.declare({"regions": [region("eu")]})
@@ -66,6 +68,7 @@ def test_secrets_are_masked_private_and_encrypted(project: Project) -> None:
     assert terminal.environment["AWS_ENDPOINT_URL_S3"] == masked["endpoints"][0]
 
 
+@on_every_substrate_in_long_runs
 def test_preview_tells_a_restart_from_a_replacement(project: Project) -> None:
     """A changed setting restarts only its node, in place; a moved data_dir replaces the node."""
     eu, us = region("eu"), region("us")
@@ -97,6 +100,7 @@ def test_preview_tells_a_restart_from_a_replacement(project: Project) -> None:
     assert (project.node_directory("eu", "eu-1") / "data").is_dir()
 
 
+@on_every_substrate
 def test_up_heals_what_refresh_notices(project: Project) -> None:
     """Nodes that died or were changed by hand, and a reboot, are healed with their data."""
     project.declare({"regions": [region("eu"), region("us")]})
@@ -133,6 +137,8 @@ def test_up_heals_what_refresh_notices(project: Project) -> None:
     assert client.get_object(Bucket="photos", Key="cat.jpg")["Body"].read() == b"miaow"
 
 
+@pytest.mark.long
+@on_every_substrate
 def test_adding_a_region_leaves_the_others_alone(project: Project) -> None:
     """A plain `pulumi up` with one more region in the stack file adds it, and only it."""
     eu, us = region("eu"), region("us")
@@ -150,6 +156,7 @@ def test_adding_a_region_leaves_the_others_alone(project: Project) -> None:
     assert s3_client(regions["us"]).list_buckets()["Buckets"] == []
 
 
+@on_every_substrate_in_long_runs
 def test_down_keeps_data_and_credentials_until_told_otherwise(project: Project) -> None:
     """`down` leaves no process; kept data comes back by `up`, `data: delete` removes it."""
     eu = region("eu")

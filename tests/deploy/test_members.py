@@ -8,9 +8,11 @@ from threading import Event, Thread
 from typing import Any
 
 import psutil
+import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 from mypy_boto3_s3 import S3Client
 
+from tests.deploy.long_runs import on_every_substrate_in_long_runs
 from tests.deploy.project import (
     STACK,
     Project,
@@ -46,6 +48,7 @@ def test_members_share_what_they_are_told_and_nobody_else_learns_it(project: Pro
     assert project.run("status").out.count("running") == 3
 
 
+@pytest.mark.long
 def test_a_region_with_data_keeps_its_nodes(project: Project) -> None:
     """A node less is refused before any is touched; on deleted data it is fine."""
     home = region_of_three("home")
@@ -66,7 +69,7 @@ def test_a_region_with_data_keeps_its_nodes(project: Project) -> None:
     assert len(project.regions()["home"]["endpoints"]) == 1
 
 
-@on_every_substrate
+@on_every_substrate_in_long_runs
 def test_a_single_node_becomes_three(project: Project) -> None:
     """With what it has, its users included; new nodes give the same answers."""
     several = region_of_three(
@@ -95,6 +98,7 @@ def test_a_single_node_becomes_three(project: Project) -> None:
         assert alice.list_buckets()["Buckets"] == []
 
 
+@pytest.mark.long
 def test_a_region_grows_and_shrinks(project: Project) -> None:
     """From three nodes to five, and to four, while clients write; each node ends with nothing
     left.
@@ -125,6 +129,7 @@ def test_a_region_grows_and_shrinks(project: Project) -> None:
     assert not project.node_directory("home", "home-2").exists()
 
 
+@pytest.mark.long
 def test_every_node_gives_the_same_answers(project: Project) -> None:
     """What is written at one is read at the others; declared users and buckets are everywhere."""
     users, buckets = [{"name": "alice"}], [{"name": "photos", "force_destroy": True}]

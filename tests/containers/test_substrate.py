@@ -25,7 +25,9 @@ from rucket_platform.substrates.container_files import ContainerFiles
 from rucket_platform.substrates.containers import Containers
 from rucket_platform.substrates.node_files import NodeFiles
 from rucket_platform.substrates.substrate import ConfigStatus, NodePlan, NodeStatus, Observation
+from rucket_platform.wait import wait_until
 from tests.server_process import free_ports
+from tests.terminal import Terminal
 
 _SECRET = "hush-hush-hush-hush"
 
@@ -86,11 +88,17 @@ def test_no_secret_can_be_asked_of_the_engine(plan: PlanMaker, engine: DockerCli
 
     container = _container(engine, plan())
     config = NodeFiles(plan().directory).config
+
+    def log() -> str:
+        return Terminal(plan().directory).type(f"docker logs {container.name}").all
+
+    wait_until(lambda: " is ready." in log(), timeout_s=60, what="the server's greeting")
+    assert str(container.name).startswith("rucket-eu-eu-1-")
     assert _SECRET in config.read_text()
     assert stat.S_IMODE(config.stat().st_mode) == 0o600
     assert stat.S_IMODE(ContainerFiles(plan().directory).record.stat().st_mode) == 0o600
     assert _SECRET not in json.dumps(container.attrs)
-    assert _SECRET.encode() not in container.logs()
+    assert _SECRET not in log()
     assert _SECRET not in ContainerFiles(plan().directory).record.read_text()
 
 

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 
 from rucket.cluster.cluster_log import ClusterLog
 from rucket.cluster.copy_readers import LocalBlobs
+from rucket.cluster.fullness import is_full_alone
 from rucket.cluster.repair_backlog import ClusterRepairBacklog
 from rucket.cluster.replicated_blobs import ReplicatedBlobs
 from rucket.cluster.seeding import begin_with_seed
@@ -26,6 +27,7 @@ from rucket.daemon.damaged_metadata import finding_damage
 from rucket.daemon.device_administration import DeviceAdministration
 from rucket.daemon.devices import (
     CompactionOfDevice,
+    DeviceWatch,
     DrainOfDevice,
     NodeDevices,
     open_node_devices,
@@ -591,6 +593,9 @@ def _build_client(
             jobs_file(directory),
             None if cluster is None else cluster.members,
         ),
+        is_full_alone=None
+        if cluster is None
+        else partial(is_full_alone, DeviceWatch(directory.root), cluster.members),
     )
     return GatewayParts(gateway, tasks, commits, index, devices, cluster)
 

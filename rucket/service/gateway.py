@@ -137,6 +137,7 @@ class Gateway:
         open_log: the log of this node, to be looked at and closed; for gateway processes.
         devices: of this node's blobs; for gateway processes.
         jobs: the background jobs of all nodes; for gateway processes.
+        is_full_alone: whether this node of a cluster is full, and most others aren't. Blocks.
     """
 
     index: IndexReader
@@ -157,6 +158,7 @@ class Gateway:
     distant: Mapping[str, OtherRegion] = field(default_factory=dict)
     devices: Devices | None = None
     jobs: Jobs | None = None
+    is_full_alone: Callable[[], bool] | None = None
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "blob_batcher", BlobBatcher(self.blobs, self.tasks))

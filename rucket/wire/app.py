@@ -27,6 +27,7 @@ from rucket.model.errors import (
     OperatingError,
     S3Error,
     SlowDown,
+    StorageFullError,
 )
 from rucket.ports.asgi import ClientGoneError
 from rucket.service.authorization.requester import ANONYMOUS
@@ -34,6 +35,7 @@ from rucket.service.buckets import check_expected_owner
 from rucket.service.geo.placement import placement_of
 from rucket.service.index_prefetch import fetch
 from rucket.service.quorum_health import QuorumHealth
+from rucket.service.room_health import RoomHealth
 from rucket.state.rows import find_bucket
 from rucket.wire import admin, iam, s3_control
 from rucket.wire.authentication import authenticate, authenticate_account
@@ -115,6 +117,8 @@ class _S3Application:
         self._pulse = (
             None if cluster is None else QuorumHealth(cluster, gateway.tasks, gateway.clock)
         )
+        is_full_alone = gateway.is_full_alone
+        self._room = None if is_full_alone is None else RoomHealth(is_full_alone, gateway.tasks)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         exchange = Exchange(self._gateway, scope, receive, send)
@@ -163,6 +167,8 @@ class _S3Application:
             passing = passing_answer(error) if isinstance(error, OperatingError) else None
             if passing is None:
                 self._observer.crashed(exchange.request_id, exchange.operation, error)
+            if isinstance(error, StorageFullError) and self._gateway.cluster is not None:
+                exchange.closes_connection = True  # so that a retry can reach another node
             return self._error_response(exchange, passing or InternalError())
 
     async def _respond(self, exchange: Exchange, response: S3Response) -> None:
@@ -359,6 +365,8 @@ class _S3Application:
 
     async def _is_ready(self) -> bool:
         if self._pulse is not None and not self._pulse.is_felt():
+            return False
+        if self._room is not None and not self._room.is_good():
             return False
         try:
             return await self._gateway.tasks.within(_READY_TIMEOUT_S, self._gateway.commits.ready())

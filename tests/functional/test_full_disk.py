@@ -9,14 +9,16 @@ import os
 import shutil
 import subprocess
 import time
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
 
 import pytest
 from botocore.exceptions import ClientError
 
+from rucket_platform.clients.health import Health, probe
 from rucket_platform.faults.disks import fill, free
 from tests.crash.workload import connect
+from tests.functional.test_cluster import Cluster, await_that
 from tests.server_process import ALICE, RucketProcess
 
 if TYPE_CHECKING:
@@ -199,3 +201,43 @@ def test_a_disk_that_others_have_filled_can_be_emptied(
         free(device)
         _becomes_writable(client)
         assert client.get_object(Bucket="bucket", Key="packed")["Body"].read() == bytes(200_000)
+
+
+def test_a_full_node_sends_clients_to_the_others_while_these_have_room(tmp_path: Path) -> None:
+    """Load balancers go by readiness, and a client's retry needs a new connection to get there.
+    Where all are full, all stay ready: clients have to read and delete.
+    """
+    cluster = Cluster(tmp_path)
+
+    def is_ready(name: str) -> bool:
+        return probe(cluster.servers[name].endpoint, timeout_s=30) is Health.READY
+
+    def fill_nearly(name: str) -> None:
+        """The reserve is 8 MiB; the log has room for a while yet."""
+        device = tmp_path / f"device-{name}"
+        with (device / "ballast").open("wb") as ballast:
+            os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(device).free - (7 << 20))
+
+    with ExitStack() as stack:
+        for name, server in cluster.servers.items():
+            device = stack.enter_context(_small_device(tmp_path / f"device-{name}", 128))
+            wal = {"segment_size_bytes": 1024 * 1024}
+            server.config["storage"] = {"data_dir": str(device / "data"), "wal": wal}
+        cluster.start(stack)
+        cluster.client("two").create_bucket(Bucket="bucket")
+        full = cluster.client("one", attempts=1)
+
+        fill_nearly("one")
+
+        await_that(lambda: not is_ready("one"), "the full node isn't ready")
+
+        def is_sent_away() -> bool:
+            refusal = _refusal(full, "key", b"x")
+            answer = {} if refusal is None else refusal.response["ResponseMetadata"]["HTTPHeaders"]
+            return answer.get("connection") == "close"
+
+        await_that(is_sent_away, "a write is refused, and its connection closed")
+        cluster.client("two").put_object(Bucket="bucket", Key="key", Body=b"x")
+        fill_nearly("two")
+        fill_nearly("three")
+        await_that(lambda: all(map(is_ready, cluster.servers)), "all nodes are ready")

@@ -24,6 +24,7 @@ def test_a_pod_with_a_full_volume_serves_again_once_that_is_larger(
         bodies = write_objects(client, "before", 9)
         _fill(node.files_of(volume) / "ballast")
         bodies |= write_objects(client, "meanwhile", 30)
+        release.wait_for("store-1", is_ready=False)
         assert differing(client, bodies) == []
 
     release.upgrade("persistence.size=6Gi", wait=False)

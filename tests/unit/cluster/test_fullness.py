@@ -1,0 +1,47 @@
+"""A full node is the wrong one for clients only while a majority has room."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import pytest
+
+from rucket.cluster.fullness import is_full_alone
+from rucket.model.errors import DeviceUnavailableError
+from rucket.ports.copies import Room
+from rucket.ports.devices import DeviceView
+
+GIB = 1 << 30
+FULL, ROOMY = (DeviceView(0, "/data", "ok", free, 100 * GIB) for free in (100 << 20, GIB))
+DRAINING = DeviceView(1, "/old", "draining", 100 * GIB, 0)
+
+
+def member(fill: float | None) -> SimpleNamespace:
+    """Another node, so full; None for one that doesn't answer."""
+
+    def room() -> Room:
+        if fill is None:
+            raise DeviceUnavailableError("it doesn't answer")
+        return Room(int(fill * GIB), GIB)
+
+    return SimpleNamespace(room=room)
+
+
+@pytest.mark.parametrize(
+    ("devices", "fills", "expected"),
+    [
+        ([FULL], [0.5, 0.5], True),
+        ([FULL, DRAINING], [0.5, 0.5], True),
+        ([FULL], [0.5, 0.5, 0.5, 0.99], True),
+        ([FULL, ROOMY], [0.5, 0.5], False),
+        ([FULL], [0.5, 0.875], False),  # as full as a small device gets
+        ([FULL], [0.5, None], False),
+        ([FULL], [0.5, 0.5, 0.99], False),
+        ([DRAINING], [0.5, 0.5], False),
+    ],
+)
+def test_a_node_is_full_alone_while_a_majority_has_room(devices, fills, expected) -> None:
+    """Else no node of a cluster that is full as a whole would be ready."""
+    members = SimpleNamespace(others=tuple(map(member, fills)))
+
+    assert is_full_alone(lambda: devices, members) is expected

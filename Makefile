@@ -169,7 +169,11 @@ chart-files: .venv/installed ## Renew the chart's copies of alerts and dashboard
 	printf '%s\n' "$$made" > $$manifest
 
 .PHONY: hosts-test
-hosts-test: tools ## A region on three local machines, by SSH (as root; needs systemd-container and openssh-server, and for one test podman and crun)
+hosts-test: tools ## A region on three local machines, by SSH (as root; needs systemd-container and openssh-server, and for two tests haproxy, nginx and libnginx-mod-stream)
+	@$(PYTEST) tests/hosts -m "not long"
+
+.PHONY: hosts-test-all
+hosts-test-all: tools ## The same with the long tests: bad input, faults, a team, hosts without Python (also podman, crun, docker and libfaketime)
 	@$(PYTEST) tests/hosts
 
 .PHONY: hosts-proof

@@ -5,6 +5,7 @@ and what they write lies above it, in memory; of its services they start none bu
 """
 
 import os
+import shlex
 import shutil
 import signal
 import subprocess
@@ -15,6 +16,9 @@ from pathlib import Path
 from rucket_platform.wait import wait_until
 
 PROGRAMS = ("systemd-nspawn", "sshd", "ip", "ssh-keygen", "ssh")
+DISK = "/mnt/disk"
+"""A small one that each has for itself, and may fill."""
+DISK_MIB = 1200
 # The network namespace with the bridge: rules for traffic of this machine do not count there.
 _SWITCH = "rkt-test"
 _BRIDGE = "bridge"
@@ -53,6 +57,22 @@ runtime = "here"
 [engine.runtimes]
 here = ["/usr/local/bin/crun-here"]
 """
+_DOCKER_RUNTIME = """#!/bin/sh
+for word; do
+    shift
+    set -- "$@" "$word"
+    [ "$word" != create ] || set -- "$@" --no-new-keyring
+done
+exec crun-here "$@"
+"""
+_DOCKER_UNIT = """[Service]
+Type=notify
+ExecStart=dockerd --data-root=/var/lib/containers/docker \\
+    --bridge=none --iptables=false --ip6tables=false --exec-opt=native.cgroupdriver=cgroupfs \\
+    --add-runtime=here=/usr/local/bin/crun-for-docker --default-runtime=here
+[Install]
+WantedBy=multi-user.target
+"""
 _REBOOT = 133
 
 
@@ -70,6 +90,7 @@ class Machines:
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
         self._has_network = False
         self.ssh_config = directory / "ssh_config"
+        self.known_hosts = directory / "known_hosts"
         try:
             self._prepare()
             for address in self.addresses:
@@ -90,6 +111,17 @@ class Machines:
         """Run a shell command there as root."""
         return _run("ssh", "-F", str(self.ssh_config), address, command)
 
+    def enable_docker(self, address: str) -> None:
+        """Have it run a Docker of its own, after reboots as well."""
+        files = {
+            "/usr/local/bin/crun-for-docker": _DOCKER_RUNTIME,
+            "/etc/systemd/system/docker.service": _DOCKER_UNIT,
+        }
+        for path, text in files.items():
+            self.run(address, f"echo {shlex.quote(text)} > {path}")
+        self.run(address, "chmod +x /usr/local/bin/crun-for-docker; rm -rf /etc/docker")
+        self.run(address, "systemctl enable --now docker || { journalctl -u docker >&2; exit 1; }")
+
     def start(self, address: str) -> None:
         """Switch it on."""
         root = self._root(address)
@@ -103,6 +135,7 @@ class Machines:
             *(f"--directory={root}", f"--machine={name}", f"--network-bridge={_BRIDGE}"),
             *("--link-journal=no", "--resolv-conf=off", "--console=pipe"),
             f"--bind={images}:/var/lib/containers",
+            f"--bind={root.with_name('disk')}:{DISK}",
         ]
         # Each has a branch of cgroups for itself: services of one name would be mixed up.
         groups = " ".join(str(group / name) for group in _cgroup_roots())
@@ -150,6 +183,7 @@ class Machines:
     def replace(self, address: str) -> None:
         """Put a new one where one without power was: it has the address, and nothing else of it."""
         _run("umount", "--lazy", str(self._root(address)))
+        _run("umount", "--lazy", str(self._root(address).with_name("disk")))
         shutil.rmtree(self._root(address).parent)
         self._make(address)
         self.restart(address)
@@ -197,15 +231,16 @@ class Machines:
             f"Host {_NETWORK}.*\n"
             f"  User root\n"
             f"  IdentityFile {self._directory / 'key'}\n"
-            f"  UserKnownHostsFile {self._directory / 'known_hosts'}\n"
+            f"  UserKnownHostsFile {self.known_hosts}\n"
             f"  ConnectTimeout 3\n"
         )
 
     def _make(self, address: str) -> None:
         root = self._root(address)
-        upper, work = root.with_name("upper"), root.with_name("work")
-        for folder in (root, upper, work):
+        upper, work, disk = (root.with_name(name) for name in ("upper", "work", "disk"))
+        for folder in (root, upper, work, disk):
             folder.mkdir(parents=True)
+        _run("mount", "-t", "tmpfs", "-o", f"size={DISK_MIB}m,mode=755", "tmpfs", str(disk))
         layers = f"lowerdir=/,upperdir={upper},workdir={work}"
         _run("mount", "-t", "overlay", "overlay", "-o", layers, str(root))
         for name in _HIDDEN:
@@ -240,7 +275,7 @@ class Machines:
         host_key = root / "etc/ssh/ssh_host_ed25519_key"
         _run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(host_key))
         (root / "etc/ssh/sshd_config").write_text("PermitRootLogin prohibit-password\n")
-        with (self._directory / "known_hosts").open("a") as known:
+        with self.known_hosts.open("a") as known:
             known.write(f"{address} {host_key.with_suffix('.pub').read_text()}")
         home = root / "root/.ssh"
         shutil.rmtree(home, ignore_errors=True)

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.hosts import machines
-from tests.hosts.conftest import machines_or_skip
+from tests.hosts.deployment import machines_or_skip
 
 
 def test_a_second_run_leaves_the_first_alone(

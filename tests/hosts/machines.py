@@ -5,7 +5,6 @@ and what they write lies above it, in memory; of its services they start none bu
 """
 
 import os
-import shlex
 import shutil
 import signal
 import subprocess
@@ -57,22 +56,6 @@ runtime = "here"
 [engine.runtimes]
 here = ["/usr/local/bin/crun-here"]
 """
-_DOCKER_RUNTIME = """#!/bin/sh
-for word; do
-    shift
-    set -- "$@" "$word"
-    [ "$word" != create ] || set -- "$@" --no-new-keyring
-done
-exec crun-here "$@"
-"""
-_DOCKER_UNIT = """[Service]
-Type=notify
-ExecStart=dockerd --data-root=/var/lib/containers/docker \\
-    --bridge=none --iptables=false --ip6tables=false --exec-opt=native.cgroupdriver=cgroupfs \\
-    --add-runtime=here=/usr/local/bin/crun-for-docker --default-runtime=here
-[Install]
-WantedBy=multi-user.target
-"""
 _REBOOT = 133
 
 
@@ -110,17 +93,6 @@ class Machines:
     def run(self, address: str, command: str) -> str:
         """Run a shell command there as root."""
         return _run("ssh", "-F", str(self.ssh_config), address, command)
-
-    def enable_docker(self, address: str) -> None:
-        """Have it run a Docker of its own, after reboots as well."""
-        files = {
-            "/usr/local/bin/crun-for-docker": _DOCKER_RUNTIME,
-            "/etc/systemd/system/docker.service": _DOCKER_UNIT,
-        }
-        for path, text in files.items():
-            self.run(address, f"echo {shlex.quote(text)} > {path}")
-        self.run(address, "chmod +x /usr/local/bin/crun-for-docker; rm -rf /etc/docker")
-        self.run(address, "systemctl enable --now docker || { journalctl -u docker >&2; exit 1; }")
 
     def start(self, address: str) -> None:
         """Switch it on."""

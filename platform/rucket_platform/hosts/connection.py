@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from rucket_platform.topology import Host
 
 _AGENT = Path(__file__).with_name("agent.py")
+_PORT = 22
 _CONNECTION_FAILED = 255
 _KEY_ALIAS = "rucket-host"
 _KEY_PROBLEMS = ("Host key verification failed", "host key is known", "IDENTIFICATION HAS CHANGED")
@@ -255,19 +256,19 @@ def _is_about_key(lines: list[str]) -> bool:
 
 
 def _reason(host: Host, lines: list[str]) -> str:
-    text, by_hand = "\n".join(lines), shlex.join(command(host))
+    program, *arguments = command(host)
+    text, by_hand = "\n".join(lines), shlex.join([program, *arguments])
     if host.host_key is not None and _is_about_key(lines):
         return "its key is another one than its host_key says: another machine answers there"
     if "IDENTIFICATION HAS CHANGED" in text:
+        known_as = host.address if host.port in (None, _PORT) else f"[{host.address}]:{host.port}"
         return (
             f"its key is another one than before. If it was installed anew, forget the old one: "
-            f"ssh-keygen -R {shlex.quote(host.address)}"
+            f"ssh-keygen -R {shlex.quote(known_as)}"
         )
     if "Host key verification failed" in text or "host key is known" in text:
-        return (
-            f"its key isn't known here. Look at it and accept it, once: "
-            f"{by_hand.replace('ssh', 'ssh -o StrictHostKeyChecking=ask', 1)} true"
-        )
+        asking = shlex.join([program, "-o", "StrictHostKeyChecking=ask", *arguments, "true"])
+        return f"its key isn't known here. Look at it and accept it, once: {asking}"
     if "Permission denied" in text:
         return f"it lets nobody in ({lines[-1]}); try {by_hand}"
     return f"it can't be reached ({lines[-1] if lines else 'no reason given'}); try {by_hand}"

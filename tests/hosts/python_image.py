@@ -23,11 +23,11 @@ _FURTHER_LIBRARIES = (
 _LINKS = {name: f"usr/{name}" for name in ("bin", "lib", "lib64")}
 
 
-def save_python(archive: Path) -> None:
+def save_python(archive: Path, settings: Mapping[str, object] | None = None) -> None:
     """Write the image of the system's Python to `archive`."""
     layer = archive.with_name("layer.tar")
     write_python_layer(layer)
-    save_image(archive, NAME, [layer], {})
+    save_image(archive, NAME, [layer], settings or {})
     layer.unlink()
 
 

@@ -1,0 +1,36 @@
+"""Regions on hosts that replicate."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.deploy.project import create_bucket, s3_client
+from tests.hosts.deployment import declared
+
+pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+
+
+def test_a_region_goes_once_the_other_has_all_that_it_had(tmp_path: Path) -> None:
+    """What was written to it alone, until no client reached it any more."""
+    with declared(tmp_path) as deployment:
+        whole = deployment.topology(replicate=True)
+        (region,) = whole["regions"]
+        eu, us = (
+            {**region, "name": name, "nodes": [node]}
+            for name, node in zip(("eu", "us"), region["nodes"], strict=False)
+        )
+        deployment.project.declare({**whole, "regions": [eu, us]})
+        deployment.terminal.type("make up")
+        outputs = deployment.outputs()["regions"]
+        leaving = s3_client(outputs["us"])
+        create_bucket(leaving, "late")
+        for number in range(20):
+            leaving.put_object(Bucket="late", Key=str(number), Body=bytes(1_000_000))
+
+        deployment.project.declare({**whole, "regions": [eu]})
+        deployment.terminal.type("make up")
+
+        staying = s3_client(outputs["eu"])
+        assert staying.list_objects_v2(Bucket="late")["KeyCount"] == 20
+        assert staying.get_object(Bucket="late", Key="19")["Body"].read() == bytes(1_000_000)
+        deployment.terminal.type("make down")

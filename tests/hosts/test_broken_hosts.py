@@ -23,7 +23,9 @@ def deployment(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]
         yield made
 
 
-@pytest.mark.parametrize("scenario", ["host-disk-full"])
+@pytest.mark.parametrize(
+    "scenario", ["host-freeze", "host-cut-off", "host-disk-full", "host-reboot"]
+)
 def test_a_host_that_is_broken_on_purpose_comes_back(deployment: Deployment, scenario: str) -> None:
     """Clients lose nothing, and the others go on."""
     judged = deployment.break_hosts(scenario)

@@ -5,6 +5,7 @@ The tests follow one another on the same region, which each leaves well.
 
 import os
 import re
+import signal
 import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
@@ -149,3 +150,38 @@ def test_a_second_up_is_refused_while_the_first_goes_on(team: Team) -> None:
     assert f"@{os.uname().nodename} (pid " in refused
     assert first.returncode == 0, said
     assert is_one_store(team.deployment.clients(), _BUCKET)
+
+
+def test_an_up_that_is_interrupted_is_run_again(team: Team) -> None:
+    """By Ctrl-C, while it waits for a host; the other nodes serve meanwhile."""
+    clients = team.deployment.clients()
+    with _slow_healing(team.deployment) as go_on, _up_at_work(team.deployment) as first:
+        os.killpg(first.pid, signal.SIGINT)
+        go_on()
+        said, _ = first.communicate()
+
+    assert "interrupted; run it again to go on" in said
+    assert "Traceback" not in said
+    assert is_one_store(clients[:2], _BUCKET)
+    team.deployment.terminal.type("make up")
+    assert is_one_store(clients, _BUCKET)
+
+
+def test_a_colleague_goes_on_with_an_upgrade_whose_machine_is_gone(team: Team) -> None:
+    """Its lock stays in the bucket, where nobody can tell that it is dead."""
+    deployment, machines = team.deployment, team.deployment.machines
+    release = deployment.plant_next_release()
+    has_it = f"readlink /opt/rucket/current | grep -qx {release}"
+    with _up_at_work(deployment, f"RUCKET_RELEASE={release}") as first:
+        machines.run(deployment.host["eu-2"], f"until {has_it}; do sleep 0.2; done")
+        _kill(first)
+
+    refused = team.second.type(f"RUCKET_RELEASE={release} make up", expect=FAILED).err
+
+    assert "pulumi cancel" in refused
+    team.second.type('( eval "$(make -s env)"; cd infra; pulumi cancel --yes )')
+    told = team.second.type(f"RUCKET_RELEASE={release} make up").out
+    assert "upgrade of eu not finished" in told
+    for address in machines.addresses:
+        machines.run(address, has_it)
+    assert is_one_store(deployment.clients(), _BUCKET)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 import tempfile
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -50,7 +51,7 @@ class Engine:
         it how secrets are encrypted, and ours is checked in.
         """
         prepare(self._workspace)
-        if self._workspace.has_files and self._workspace.checkpoint.exists():
+        if self._is_known():  # creating takes the lock, which a cut-off `up` may have left
             return
         with tempfile.TemporaryDirectory(prefix="rucket-stack-") as directory:
             (Path(directory) / "Pulumi.yaml").write_text(_PROJECT_STUB, encoding="utf-8")
@@ -149,7 +150,7 @@ class Engine:
             self._progress.say(f"the last run was cut off: {dropped} operations are begun again")
         log = EngineLog(self._workspace.engine_log)
         step = self._progress.step(f"{title} {self._workspace.stack}", usually=usually)
-        with step as show, without_salt(self._workspace, self._salt):
+        with step as show, without_salt(self._workspace, self._salt), _interrupted_afterwards():
             display = EngineDisplay(self._progress, show)
             try:
                 operate(
@@ -196,6 +197,19 @@ class Engine:
             pulumi_home=self._environment["PULUMI_HOME"],
             pulumi_command=self._command,
         )
+
+
+@contextmanager
+def _interrupted_afterwards() -> Iterator[None]:
+    """Put Ctrl-C off. The engine gets it too, and gives its lock back only while it is heard."""
+    signals: list[int] = []
+    before = signal.signal(signal.SIGINT, lambda number, _: signals.append(number))
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, before)
+        if signals:
+            raise KeyboardInterrupt
 
 
 @contextmanager

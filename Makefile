@@ -8,6 +8,7 @@ SHELL := /bin/bash
 PYTHON ?= python3
 STACK ?= local
 PYTEST ?= .venv/bin/python -m pytest
+DEPLOYING := -n 2 --dist loadfile --timeout 600
 PLATFORM := .venv/bin/python -m rucket_platform
 
 ##@ Start here
@@ -131,11 +132,16 @@ crash: .venv/installed ## kill -9 cycles against a real server (CYCLES=200 for t
 
 .PHONY: deploy-test
 deploy-test: tools ## The real Pulumi engine: up, change, heal, grow, destroy
-	@$(PYTEST) tests/deploy -n 2 --dist loadfile
+	@$(PYTEST) tests/deploy $(DEPLOYING) -m "not long"
+
+.PHONY: deploy-test-all
+deploy-test-all: tools ## The same with the long tests, as processes and in containers
+	@$(PYTEST) tests/deploy $(DEPLOYING)
+	.venv/bin/python -m tests.containers.engine -- $(PYTEST) tests/deploy -k containers $(DEPLOYING)
 
 .PHONY: containers-test
 containers-test: tools ## The image and nodes in containers; installs and starts Docker if there is none (as root)
-	@.venv/bin/python -m tests.containers.engine -- $(PYTEST) tests/containers tests/deploy -k containers -n 2 --dist loadfile
+	@.venv/bin/python -m tests.containers.engine -- $(PYTEST) tests/containers tests/deploy -k containers $(DEPLOYING) -m "not long"
 
 .PHONY: chart-test
 chart-test: .venv/installed ## The Helm chart: lint, and what it makes of its values (gets Helm by micromamba if there is none)
@@ -153,7 +159,8 @@ endif
 
 .PHONY: kubernetes-test-all
 kubernetes-test-all: tools ## All tests on a local Kubernetes: the manual's commands, certificates, full volumes, regions by a stack file, chaos (as root)
-	@.venv/bin/python -m tests.kubernetes.local $(PYTEST) tests/kubernetes $(ARGS)
+	@.venv/bin/python -c 'from tests.hosts.deployment import build_release; build_release()' # while there is a network
+	.venv/bin/python -m tests.kubernetes.local $(PYTEST) tests/kubernetes $(ARGS)
 
 .PHONY: kubernetes-proof
 kubernetes-proof: tools ## What clients notice while ten pods grow, upgrade, reboot, are lost and cut off (ARGS="--steps grow reboot --cut-s 60")

@@ -23,15 +23,19 @@ EXEMPT: Final = {
     # Targets that run tests themselves
     "make chart-test": "CI runs it",
     "make kubernetes-test": "CI runs it",
-    "make kubernetes-proof": "it runs the tests that type the others",
-    "make kubernetes-test IMAGE=REPOSITORY:TAG": "it runs a test of `make kubernetes-proof`",
+    "make kubernetes-test-all": "it runs the tests that type the others",
+    "make kubernetes-proof": "it is a test",
+    "make kubernetes-test IMAGE=REPOSITORY:TAG": "it runs a test of `make kubernetes-test-all`",
     # The internet
     "docker pull python:3.11-slim": "takes a registry",
     "apt install prometheus": "takes a mirror of Debian",
+    # Containers in the tests' hosts
+    "docker rmi": "takes a host whose Docker may run containers; its twin for podman is typed",
     # AWS
     ".venv/bin/pip install -r infra/aws/requirements.txt": "changes the tests' own environment",
     "(cd infra/aws && pulumi plugin install)": "downloads the provider for AWS",
     "make up STACK=aws": "takes an account of AWS; the program is tested on Pulumi's mocks",
+    "make status STACK=aws": "takes an account of AWS",
     "make down STACK=aws": "takes an account of AWS",
     "sudo resize2fs $(findmnt -no SOURCE /mnt/rucket)": "takes a volume of AWS",
 }

@@ -20,7 +20,7 @@ from rucket.cli.main import app
 from rucket.daemon.settings_sources import _KNOWN_KEYS, load_settings
 from rucket.wire.admin import AdminApi
 from rucket_platform.settings_file.stack_config import read_topology
-from tests import metrics_page, settings_page
+from tests import manual_commands, metrics_page, settings_page
 from tests.markdown_text import BLOCK, anchors, prose
 from tests.unit.fakes import Node
 
@@ -112,6 +112,14 @@ def test_commands_that_pages_name_exist() -> None:
                 unknown.append((page, module))
 
     assert unknown == []
+
+
+def test_each_command_of_the_pages_on_deployment_is_typed_by_a_test() -> None:
+    """Or it is exempt, with the reason; no exemption outlasts its command."""
+    shown = {command for _, command in manual_commands.shown()}
+
+    assert manual_commands.untyped() == []
+    assert manual_commands.EXEMPT.keys() - shown == set()
 
 
 def test_rucket_takes_the_options_that_pages_give_it() -> None:

@@ -37,6 +37,10 @@ jobs:
           go-version-file: platform/tools/pulumi/go.mod
           cache: false
       - run: sudo apt-get update --quiet=2 && sudo apt-get install --yes --quiet=2 xfsprogs systemd-container openssh-server strace
+      - run: sudo apt-get install --yes --quiet=2 haproxy nginx libnginx-mod-stream libfaketime
+        if: contains(inputs.command, 'hosts')
+      - run: sudo apt-get install --yes --quiet=2 prometheus
+        if: contains(inputs.command, 'deploy')
       # The machine has containerd and runc already, of Docker.
       - run: sudo apt-get install --yes --quiet=2 containernetworking-plugins
         if: contains(inputs.command, 'kubernetes')

@@ -25,6 +25,15 @@ jobs:
           - name: simulated crashes
             command: make simulate SEEDS=0..3000
             minutes: 180
+          - name: all deployments on one machine
+            command: make deploy-test-all
+            minutes: 90
+          - name: all deployments on hosts
+            command: make hosts-test-all
+            minutes: 90
+          - name: all deployments in Kubernetes
+            command: make kubernetes-test-all
+            minutes: 120
           - name: conformance, all gated tests
             command: make conformance SUITE=https://github.com/ceph/s3-tests ARGS="--expectations conformance/expectations/d1.toml --report dist/conformance-gate"
             minutes: 60

@@ -164,6 +164,11 @@ def wait_for_node(address: str) -> None:
     )
 
 
+def build_release() -> None:
+    """Build what the machines run: once, and not within the time that a command may take."""
+    build_archive(release_name(), platform.machine(), python_of_system())
+
+
 def machines_or_skip(directory: Path, count: int) -> Machines:
     """Machines where this one can run others; elsewhere the test is skipped."""
     missing = missing_programs()
@@ -182,8 +187,7 @@ def declared(directory: Path, machine_count: int = len(NAMES)) -> Iterator[Deplo
         closing(machines_or_skip(directory / "machines", machine_count)) as machines,
         tempfile.TemporaryDirectory(dir="/tmp") as sockets,
     ):
-        # Once, and not within the time that a command may take.
-        build_archive(release_name(), platform.machine(), python_of_system())
+        build_release()
         made = Deployment(directory, machines, Path(sockets))
         try:
             yield made

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import argparse
 import os
-import platform
 import sys
 import tempfile
 import time
@@ -22,11 +21,11 @@ from chaos.scenario import Hypothesis, Load, Need, Planned, Scenario
 from chaos.stage import Stage
 from rucket_platform.command_line import ExitCode, positive, run_command
 from rucket_platform.errors import FaultError, PlatformError
-from rucket_platform.hosts.release import build_archive, release_name
 from rucket_platform.reports.folder import check_folder, write_folder
+from tests.hosts.deployment import build_release
 from tests.hosts.figures import figures_of, steps_report, summary_lines, with_steps
 from tests.hosts.fleet import MACHINE_COUNT, PROGRESS, Fleet
-from tests.hosts.machines import Machines, missing_programs, python_of_system
+from tests.hosts.machines import Machines, missing_programs
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -137,7 +136,7 @@ def _fleet(directory: Path, log: Path) -> Iterator[Fleet]:
     missing = missing_programs()
     if os.getuid() != 0 or missing:
         raise FaultError(f"ten machines take root here, and {', '.join(missing) or 'nothing else'}")
-    build_archive(release_name(), platform.machine(), python_of_system())
+    build_release()
     machines = Machines(directory / "machines", MACHINE_COUNT)
     try:
         yield Fleet(directory, machines, log)

@@ -12,7 +12,7 @@ import pytest
 
 from rucket_platform.wait import wait_until
 from tests.deploy.project import Project, create_bucket
-from tests.hosts.conftest import machines_or_skip
+from tests.hosts.deployment import machines_or_skip
 from tests.hosts.machines import Machines
 from tests.kubernetes.cluster import SERVICES, Cluster
 from tests.kubernetes.commands import run, succeeds

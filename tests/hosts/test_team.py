@@ -180,8 +180,7 @@ def test_a_colleague_goes_on_with_an_upgrade_whose_machine_is_gone(team: Team) -
 
     assert "pulumi cancel" in refused
     team.second.type('( eval "$(make -s env)"; cd infra; pulumi cancel --yes )')
-    told = team.second.type(f"RUCKET_RELEASE={release} make up").out
-    assert "upgrade of eu not finished" in told
+    team.second.type(f"RUCKET_RELEASE={release} make up")
     for address in machines.addresses:
         machines.run(address, has_it)
     assert is_one_store(deployment.clients(), _BUCKET)

@@ -1,6 +1,7 @@
 """One region on a host and one in Kubernetes, by one stack file: `make kubernetes-test-all`."""
 
 import json
+import tempfile
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -35,8 +36,15 @@ def machines(cluster: Cluster, tmp_path: Path) -> Iterator[Machines]:
         yield made
 
 
+@pytest.fixture
+def sockets() -> Iterator[str]:
+    """A directory for those of SSH, whose paths have to be short."""
+    with tempfile.TemporaryDirectory(dir="/tmp") as directory:
+        yield directory
+
+
 @pytest.mark.timeout(1500)
-def test_a_host_and_pods_replicate(machines: Machines, tmp_path: Path) -> None:
+def test_a_host_and_pods_replicate(machines: Machines, sockets: str, tmp_path: Path) -> None:
     """The host reaches the pods at a load balancer, and `status` shows both ways."""
     pods = {
         "namespace": _REGION,
@@ -60,7 +68,7 @@ def test_a_host_and_pods_replicate(machines: Machines, tmp_path: Path) -> None:
             ],
         }
     )
-    shell = project.terminal({"RUCKET_SSH": machines.ssh, "XDG_RUNTIME_DIR": str(tmp_path)})
+    shell = project.terminal({"RUCKET_SSH": machines.ssh, "XDG_RUNTIME_DIR": sockets})
 
     with ThreadPoolExecutor(1) as pool:
         provided = pool.submit(_provide_load_balancer)

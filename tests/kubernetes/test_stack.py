@@ -93,6 +93,18 @@ def test_pods_that_are_broken_on_purpose_come_back(shell: Terminal) -> None:
     assert judged.out.count("the node was ready") == len(_FAULTS.split())
 
 
+def test_no_pod_is_broken_unasked_where_data_is_kept(
+    project: Project, topology: dict[str, Any], shell: Terminal
+) -> None:
+    """Without a terminal to ask in, an option has to confirm it."""
+    project.declare({**topology, "data": "keep"})
+    shell.type("make up")
+
+    refused = shell.type(f"make chaos SCENARIOS=pod-kill ARGS='--stack {STACK}'", expect=2).err
+
+    assert "eu-0, eu-1, eu-2 would be broken: confirm that with --yes" in refused
+
+
 def test_an_upgrade_that_fails_stops_at_one_pod_of_one_region(
     project: Project, topology: dict[str, Any], shell: Terminal
 ) -> None:

@@ -76,7 +76,7 @@ def test_an_upgrade_ends_at_a_region_that_is_not_well(helm: Path) -> None:
 def test_the_stack_file_goes_before_what_was_changed_by_hand(helm: Path) -> None:
     """Helm 4 refuses to change a field that kubectl has set, unless it is told to."""
     refusal = "echo 'conflict occurred while applying object' >&2; exit 1"
-    (helm / "answer").write_text(f'case "$*" in *--force-conflicts) ;; *) {refusal} ;; esac\n')
+    (helm / "answer").write_text(f'case "$*" in *--force-conflicts*) ;; *) {refusal} ;; esac\n')
 
     _, state = HelmReleaseKind(HelmReleases()).create(inputs("eu", "r:1"))
 

@@ -125,11 +125,13 @@ class Deployment:
 
     def edit_unit(self, address: str, line: str) -> None:
         """Add a line to the service of a host, by an editor that needs nobody."""
-        editor = "#!/bin/sh\nfor last; do :; done\ncp /root/edited $last\n"
-        files = {"/root/editor": editor, "/root/edited": f"[Service]\n{line}"}
+        editor = "#!/bin/sh\nfor last; do :; done\ncp /var/tmp/edited $last\n"
+        files = {"/var/tmp/editor": editor, "/var/tmp/edited": f"[Service]\n{line}"}
         for path, text in files.items():
             self.machines.run(address, f"echo {shlex.quote(text)} > {path}; chmod +x {path}")
-        self.terminal.type(f"ssh -F FILE -tt {address} EDITOR=/root/editor systemctl edit rucket")
+        self.terminal.type(
+            f"ssh -F FILE -tt {address} EDITOR=/var/tmp/editor systemctl edit rucket"
+        )
 
     def plant_next_release(self) -> str:
         """Lay a release with newer formats on the hosts; return its name."""

@@ -145,7 +145,7 @@ def test_a_clock_that_is_apart_is_named(deployment: Deployment) -> None:
 def test_a_host_is_reached_through_a_jump_host(deployment: Deployment) -> None:
     """One that lets nobody in from elsewhere any more."""
     machines, bastion = deployment.machines, deployment.machines.addresses[-1]
-    address, keys = deployment.host["eu-3"], "/root/.ssh/authorized_keys"
+    address, keys = deployment.host["eu-3"], ".ssh/authorized_keys"
     machines.run(address, f"""sed -i.before 's/^/from="{bastion}" /' {keys}""")
     deployment.forget_connections()
     try:

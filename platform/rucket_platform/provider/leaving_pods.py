@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from rucket_platform.clients.admin import GeoStatus, geo_status_of
 from rucket_platform.errors import SubstrateError
 from rucket_platform.substrates.helm_releases import HelmReleases, ReleasePlan
 from rucket_platform.substrates.substrate import NodeStatus
@@ -12,7 +11,7 @@ from rucket_platform.substrates.substrate import NodeStatus
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-_STATUS = ("rucket", "geo", "status", "-c", "/etc/rucket/rucket.toml", "-f", "json")
+    from rucket_platform.clients.admin import GeoStatus
 
 
 class LeavingPods:
@@ -33,7 +32,7 @@ class LeavingPods:
             SubstrateError: None answers.
         """
         try:
-            return geo_status_of(self._releases.ask_pod(self._plan, _STATUS))
+            return self._plan.pods.geo_status()
         except SubstrateError:
             if self._releases.status(self._plan) is NodeStatus.ABSENT:
                 return None

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import signal
 import tempfile
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -11,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from pulumi import automation
 
+from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.errors import StackError
 from rucket_platform.stacks.display import EngineDisplay, EngineLog
 from rucket_platform.stacks.recovery import break_stale_locks, drop_pending_operations
@@ -150,7 +150,8 @@ class Engine:
             self._progress.say(f"the last run was cut off: {dropped} operations are begun again")
         log = EngineLog(self._workspace.engine_log)
         step = self._progress.step(f"{title} {self._workspace.stack}", usually=usually)
-        with step as show, without_salt(self._workspace, self._salt), _interrupted_afterwards():
+        # Ctrl-C reaches the engine, too, which gives its lock back only while it is listened to.
+        with step as show, without_salt(self._workspace, self._salt), interrupts_deferred():
             display = EngineDisplay(self._progress, show)
             try:
                 operate(
@@ -197,19 +198,6 @@ class Engine:
             pulumi_home=self._environment["PULUMI_HOME"],
             pulumi_command=self._command,
         )
-
-
-@contextmanager
-def _interrupted_afterwards() -> Iterator[None]:
-    """Put Ctrl-C off. The engine gets it too, and gives its lock back only while it is heard."""
-    signals: list[int] = []
-    before = signal.signal(signal.SIGINT, lambda number, _: signals.append(number))
-    try:
-        yield
-    finally:
-        signal.signal(signal.SIGINT, before)
-        if signals:
-            raise KeyboardInterrupt
 
 
 @contextmanager

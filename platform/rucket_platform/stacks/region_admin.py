@@ -8,10 +8,11 @@ from __future__ import annotations
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
-from rucket_platform.clients.admin import AdminClient, geo_status_of
+from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.health import answering
 from rucket_platform.errors import ServerUnreachable, SubstrateError
+from rucket_platform.substrates.pods import SETTINGS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -21,8 +22,7 @@ if TYPE_CHECKING:
     from rucket_platform.stacks.outputs import RegionOutputs
     from rucket_platform.substrates.pods import Pods
 
-_SETTINGS: Final = ("-c", "/etc/rucket/rucket.toml")
-_FINISH: Final = ("rucket", "cluster", "finish-upgrade", *_SETTINGS)
+_FINISH: Final = ("rucket", "cluster", "finish-upgrade", *SETTINGS)
 _OF_EARLIER_RELEASE: Final = "No such option"
 
 
@@ -53,9 +53,8 @@ class PodAdmin:
 
     def geo_status(self) -> GeoStatus:
         """Ask how far other regions are."""
-        command = ("rucket", "geo", "status", *_SETTINGS, "-f", "json")
         with _as_unreachable():
-            return geo_status_of(self._pods.ask(self._pod, command))
+            return self._pods.geo_status()
 
     def _upgrade(self) -> dict[str, Any]:
         with _as_unreachable():

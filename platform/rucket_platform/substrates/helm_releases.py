@@ -114,14 +114,6 @@ class HelmReleases:
         if done.returncode != 0:
             raise SubstrateError(f"{plan.pods.title}: {_reason(done)}")
 
-    def ask_pod(self, plan: ReleasePlan, command: tuple[str, ...]) -> dict[str, Any]:
-        """Run a command in one of its pods that prints JSON.
-
-        Raises:
-            SubstrateError: There is no kubectl, no pod answers, or the command fails.
-        """
-        return plan.pods.ask(None, command)
-
     def remove(self, plan: ReleasePlan) -> None:
         """Uninstall it; the chart's values say whether volumes stay.
 

@@ -8,6 +8,7 @@ import subprocess
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
+from rucket_platform.clients.admin import GeoStatus, geo_status_of
 from rucket_platform.errors import SubstrateError
 
 if TYPE_CHECKING:
@@ -15,6 +16,8 @@ if TYPE_CHECKING:
 
 CONTAINER: Final = "rucket"
 """The one of each pod that runs the server."""
+SETTINGS: Final = ("-c", "/etc/rucket/rucket.toml")
+"""The option by which the command `rucket` there finds its server and the root user."""
 _TIMEOUT_S: Final = 90.0
 _LAST_WORDS_LENGTH: Final = 600
 
@@ -80,6 +83,10 @@ class Pods:
     def ask(self, pod: str | None, command: Sequence[str]) -> dict[str, Any]:
         """The same for a command that prints JSON."""
         return self._parsed(self.execute(pod, command))
+
+    def geo_status(self) -> GeoStatus:
+        """Ask a pod that is ready how far other regions are."""
+        return geo_status_of(self.ask(None, ("rucket", "geo", "status", *SETTINGS, "-f", "json")))
 
     def _parsed(self, text: str) -> dict[str, Any]:
         try:

@@ -18,9 +18,8 @@ from rucket.daemon.node_listener import refuse_head
 from rucket.daemon.regions import serve_regions
 from rucket.daemon.request_recorder import RequestRecorder
 from rucket.daemon.request_tracing import build_request_tracing
-from rucket.daemon.tls_certificate import RenewedCertificate, renew_certificate
+from rucket.daemon.tls_certificate import renew_certificate, wait_for_certificate
 from rucket.jobs.compaction import close_removed_segments
-from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.net.http.limits import HttpLimits
 from rucket.net.http.server import HttpServer
 from rucket.observe.device_metrics import HangingDevices
@@ -39,6 +38,9 @@ async def main(
 ) -> None:
     """Serves S3 until `stop`, then finishes requests in flight."""
     os.umask(0o077)
+    certificate = await wait_for_certificate(settings.server, stop)
+    if stop.is_set():
+        return
     parts = build_gateway(settings, row_stamps)
     parts.commits.start()
     recorder = RequestRecorder(
@@ -94,7 +96,6 @@ async def main(
     if settings.geo.is_on:
         regions = await serve_regions(settings, parts.gateway, application, tracing)
     address = settings.server.bind_address
-    certificate = _certificate(settings.server)
     await server.listen(
         address.host,
         address.port,
@@ -133,15 +134,3 @@ def _limits(settings: ServerSettings) -> HttpLimits:
         head_timeout_s=settings.header_timeout_s,
         send_timeout_s=settings.body_idle_timeout_s,
     )
-
-
-def _certificate(settings: ServerSettings) -> RenewedCertificate | None:
-    """The certificate; None without TLS. The server has started with a pair that could be used: a
-    broken pair now is about to be renewed, and no reason for all processes to end.
-    """
-    if settings.tls_cert is None or settings.tls_key is None:
-        return None
-    try:
-        return RenewedCertificate(settings.tls_cert, settings.tls_key)
-    except ConfigurationError as error:
-        raise OperatingError(str(error)) from error

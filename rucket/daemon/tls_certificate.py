@@ -7,14 +7,18 @@ in use, and no client is turned away. Open connections keep theirs.
 from __future__ import annotations
 
 import ssl
+from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.model.errors import ConfigurationError
 from rucket.observe.log import get_logger
+from rucket.runtime.asyncio_tasks import AsyncioTasks
 
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from rucket.daemon.child import StopSignal
+    from rucket.daemon.settings import ServerSettings
     from rucket.net.http.server import HttpServer
     from rucket.ports.tasks import Tasks
 
@@ -86,6 +90,31 @@ class RenewedCertificate:
         except OSError:
             return ()
         return tuple((each.st_ino, each.st_size, each.st_mtime_ns) for each in found)
+
+
+async def wait_for_certificate(
+    settings: ServerSettings, stop: StopSignal
+) -> RenewedCertificate | None:
+    """The first certificate of a gateway; None without TLS, or after `stop`.
+
+    The server has started with a usable pair, so a broken one is being renewed. A gateway that
+    ended over it a few times would end the server, and its node with it.
+    """
+    certificate, key = settings.tls_cert, settings.tls_key
+    if certificate is None or key is None:
+        return None
+    logged_reason = ""
+    with closing(AsyncioTasks(1)) as tasks:
+        while not stop.is_set():
+            try:
+                return RenewedCertificate(certificate, key)
+            except ConfigurationError as error:
+                if str(error) != logged_reason:
+                    logged_reason = str(error)
+                    _log.warning("the gateway waits for a usable certificate", reason=logged_reason)
+            with suppress(TimeoutError):
+                await tasks.within(LOOK_INTERVAL_S, stop.wait())
+    return None
 
 
 async def renew_certificate(

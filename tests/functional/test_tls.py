@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
+import os
 import re
+import signal
 import ssl
 import time
-from contextlib import nullcontext
+from contextlib import closing, nullcontext
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import TYPE_CHECKING, Any
 
@@ -161,15 +163,15 @@ def _shown(server: _TlsServer) -> str:
     return ssl.get_server_certificate(server.address, timeout=20)
 
 
-def _wait_for_workers(server: _TlsServer, message: str) -> None:
-    """Until each of the gateways has logged this."""
+def _wait_for_log(server: _TlsServer, message: str, *, process_count: int) -> None:
+    """Until so many processes have logged this."""
     for _ in range(600):
-        lines = [json.loads(line) for line in server.log_path.read_text().splitlines()]
-        said = {line["process"] for line in lines if line["event"] == message}
-        if len(said) == len(server.pids("gateway")):
+        lines = server.log_path.read_text().split("\n")[:-1]
+        said = {line["process"] for line in map(json.loads, lines) if line["event"] == message}
+        if len(said) == process_count:
             return
         time.sleep(0.05)
-    pytest.fail(f"not all gateways say {message!r}:\n{server.log_tail()}")
+    pytest.fail(f"{process_count} processes don't say {message!r}:\n{server.log_tail()}")
 
 
 def test_a_renewed_certificate_is_shown_without_a_restart(tmp_path: Path) -> None:
@@ -185,22 +187,50 @@ def test_a_renewed_certificate_is_shown_without_a_restart(tmp_path: Path) -> Non
     after = (renewed / "cert.pem").read_text()
     tls = {"tls_cert": str(files["cert.pem"]), "tls_key": str(files["key.pem"])}
     with _TlsServer(tmp_path, {"server": tls}) as server:
+        _wait_for_log(server, "ready", process_count=1)  # all gateways have read the first pair
         context = ssl.create_default_context(cafile=str(files["cert.pem"]))
-        connected = HTTPSConnection(*server.address, timeout=20, context=context)
-        connected.connect()
+        with closing(HTTPSConnection(*server.address, timeout=20, context=context)) as connected:
+            _ask_for_health(connected)
 
-        files["cert.pem"].write_text(after[: len(after) // 2])
-        _wait_for_workers(server, "the certificate from before stays in use")
-        assert {_shown(server) for _ in range(8)} == {before}
+            files["cert.pem"].write_text(after[: len(after) // 2])
+            _wait_for_log(server, "the certificate from before stays in use", process_count=2)
+            assert {_shown(server) for _ in range(8)} == {before}
 
-        files["cert.pem"].write_text(after)
-        files["key.pem"].write_text((renewed / "key.pem").read_text())
-        _wait_for_workers(server, "the certificate was read again")
-        assert {_shown(server) for _ in range(8)} == {after}
+            files["cert.pem"].write_text(after)
+            files["key.pem"].write_text((renewed / "key.pem").read_text())
+            _wait_for_log(server, "the certificate was read again", process_count=2)
+            assert {_shown(server) for _ in range(8)} == {after}
 
-        connected.request("GET", "/minio/health/live")
-        assert connected.getresponse().status == 200
-        connected.close()
+            _ask_for_health(connected)
+
+
+def _ask_for_health(connection: HTTPSConnection) -> None:
+    connection.request("GET", "/minio/health/live")
+    answer = connection.getresponse()
+    answer.read()
+    assert answer.status == 200
+
+
+@pytest.mark.parametrize("is_mended", [True, False])
+def test_a_gateway_that_starts_during_a_renewal_waits_for_it(tmp_path, is_mended) -> None:
+    """The other gateway serves meanwhile, and the server can be stopped."""
+    write_certificate(tmp_path, LOOPBACK)
+    certificate = tmp_path / "cert.pem"
+    whole = certificate.read_text()
+    tls = {"tls_cert": str(certificate), "tls_key": str(tmp_path / "key.pem")}
+    with _TlsServer(tmp_path, {"server": tls}) as server:
+        _wait_for_log(server, "ready", process_count=1)
+        certificate.write_text(whole[: len(whole) // 2])
+
+        os.kill(server.pids("gateway")[0], signal.SIGKILL)
+
+        _wait_for_log(server, "the gateway waits for a usable certificate", process_count=1)
+        assert {_shown(server) for _ in range(8)} == {whole}
+        if is_mended:
+            certificate.write_text(whole)
+            _wait_for_log(server, "a process is ready", process_count=1)
+        assert server.stop() == 0
+        assert server.log_path.read_text().count("a process ended") == 1
 
 
 def test_buckets_are_replicated_over_tls(server: _TlsServer, tmp_path: Path) -> None:

@@ -13,7 +13,6 @@ have the same commit mean the same one.
 
 from __future__ import annotations
 
-import contextlib
 import hashlib
 import shutil
 import sys
@@ -23,6 +22,7 @@ import tomllib
 from pathlib import Path
 
 from rucket_platform.image.packages import compile_folder, install_dependencies, install_rucket
+from rucket_platform.substrates.turns import locked
 
 RELEASE = "RUCKET_RELEASE"
 """Names a release that hosts have already, to be run in place of this checkout."""
@@ -76,9 +76,17 @@ def build_archive(release: str, machine: str, python_version: tuple[int, int]) -
     """
     releases = _REPOSITORY / "dist" / "releases"
     archive = releases / release / f"cp{python_version[0]}{python_version[1]}-{machine}.tar.gz"
-    if archive.exists():
-        return archive
-    archive.parent.mkdir(parents=True, exist_ok=True)
+    releases.mkdir(parents=True, exist_ok=True)
+    with locked(releases):  # other stacks of this checkout build there, too
+        if not archive.exists():
+            _build(archive, machine, python_version)
+    return archive
+
+
+def _build(archive: Path, machine: str, python_version: tuple[int, int]) -> None:
+    """Make the archive, and remove those of other releases."""
+    releases, release = archive.parents[1], archive.parent.name
+    archive.parent.mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory(dir=releases, prefix="building-") as draft:
         folder = Path(draft) / "release"
         (folder / "bin").mkdir(parents=True)
@@ -96,7 +104,6 @@ def build_archive(release: str, machine: str, python_version: tuple[int, int]) -
     for other in releases.glob("*/*.tar.gz"):
         if other.parent != archive.parent:
             shutil.rmtree(other.parent, ignore_errors=True)
-    return archive
 
 
 def install_front(app: Path) -> None:
@@ -123,8 +130,7 @@ def _dependencies(draft: Path, machine: str, python_version: tuple[int, int]) ->
         site = draft / "site"
         install_dependencies(lock, site, machine, python_version)
         compile_folder(site, python_version, "/opt/rucket/site")
-        with contextlib.suppress(FileExistsError):  # somebody else was quicker
-            site.rename(folder)
+        site.rename(folder)
     return folder
 
 

@@ -13,6 +13,7 @@ import pulumi_aws as aws
 from load_balancer import create_load_balancer, listener_port, speaks_tls
 from machines import create_machine, zone_of
 from network import Network, create_network
+from roles import create_on_call_role
 from settings import AwsSettings, read_settings
 
 from rucket_platform.components.deployment import Deployment, DeploymentArgs
@@ -121,6 +122,9 @@ def deploy(topology: Topology, settings: AwsSettings) -> None:
     if deployment.monitoring is not None:
         pulumi.export("monitoring", deployment.monitoring)
     pulumi.export("load_balancer", dns_name)
+    if settings.on_call:
+        role = create_on_call_role(settings.on_call, instances.values(), key)
+        pulumi.export("on_call_role", role)
 
 
 def main() -> None:

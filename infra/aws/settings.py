@@ -11,6 +11,7 @@ from pydantic import BaseModel, Field, ValidationError, field_validator
 from rucket_platform.errors import TopologyError
 
 _PUBLIC_KEY = re.compile(r"(ssh|ecdsa|sk)-[\w.@-]+ [A-Za-z0-9+/]+={0,2}( .*)?")
+_PRINCIPAL = re.compile(r"arn:aws[a-z-]*:iam::\d{12}:(root|(user|role)/[\w+=,.@/-]+)")
 
 
 class Destination(BaseModel, extra="forbid", frozen=True):
@@ -33,6 +34,7 @@ class AwsSettings(BaseModel, extra="forbid", frozen=True):
         instance_types: By the names of their hosts.
         disk_gib: The size of each node's disk.
         certificate: The ARN of one in AWS Certificate Manager, for TLS.
+        on_call: The ARNs of users and roles that may assume the role for restarting machines.
     """
 
     ssh_public_key: str
@@ -44,12 +46,24 @@ class AwsSettings(BaseModel, extra="forbid", frozen=True):
     instance_types: Mapping[str, str] = Field(default_factory=dict)
     disk_gib: int = Field(ge=10)
     certificate: str | None = None
+    on_call: tuple[str, ...] = ()
 
     @field_validator("ssh_public_key")
     @classmethod
     def _check_public_key(cls, value: str) -> str:
         if not _PUBLIC_KEY.fullmatch(value):
             raise ValueError("must be a public key, as ~/.ssh/id_ed25519.pub has one")
+        return value
+
+    @field_validator("on_call")
+    @classmethod
+    def _check_principals(cls, value: tuple[str, ...]) -> tuple[str, ...]:
+        for principal in value:
+            if not _PRINCIPAL.fullmatch(principal):
+                raise ValueError(
+                    f"{principal!r} is no ARN of a user or role, such as "
+                    "arn:aws:iam::123456789012:role/operators"
+                )
         return value
 
 

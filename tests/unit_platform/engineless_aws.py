@@ -21,6 +21,8 @@ OUTPUTS = {
     "Eip": {"public_ip": "192.0.2.1"},
     "NetworkInterface": {"private_ip": "10.20.0.7"},
     "Key": {"arn": "arn:aws:kms:key/1"},
+    "Instance": {"arn": "arn:aws:instance"},
+    "Role": {"arn": "arn:aws:role"},
     "TargetGroup": {"arn": "arn:aws:targetgroup"},
     "LoadBalancer": {"arn": "arn:aws:loadbalancer", "dns_name": "rucket.elb.example.com"},
     "PrivateKey": {
@@ -82,7 +84,7 @@ def main() -> None:
     for name, changes in json.loads(sys.argv[1]).items():
         config[f"rucket:{name}"] |= changes
     aws = Package("aws")
-    for name in ("ec2", "ebs", "kms", "lb", "vpc"):
+    for name in ("ec2", "ebs", "iam", "kms", "lb", "vpc"):
         setattr(aws, name, Package("aws"))
     aws.ec2.get_instance_type = lambda **_: SimpleNamespace(supported_architectures=["arm64"])
     aws.ec2.get_ami = lambda **_: SimpleNamespace(id="ami-1")

@@ -100,6 +100,30 @@ def test_each_node_has_a_machine_and_an_encrypted_disk_in_its_zone() -> None:
         assert machine["metadata_options"]["http_tokens"] == "required"
 
 
+def test_the_role_for_on_call_duty_restarts_these_machines_and_reads_no_data() -> None:
+    """It exists only for principals that are named."""
+    principal = "arn:aws:iam::123456789012:role/operators"
+    answer = made({"on_call": [principal]})
+
+    given = answer["given"]
+    (trust,) = json.loads(given["Role rucket-on-call"]["assume_role_policy"])["Statement"]
+    assert trust["Principal"] == {"AWS": [principal]}
+    scopes = {
+        action.partition(":")[2]: statement["Resource"]
+        for statement in json.loads(given["RolePolicy rucket-on-call"]["policy"])["Statement"]
+        for action in statement["Action"]
+    }
+    machines = ["arn:aws:instance"] * 3
+    assert {name: scope for name, scope in scopes.items() if "Describe" not in name} == {
+        **dict.fromkeys(("StartInstances", "StopInstances", "RebootInstances"), machines),
+        "GetConsoleOutput": machines,
+        "CreateGrant": "arn:aws:kms:key/1",
+    }
+    assert "DescribeInstanceAttribute" not in scopes  # has the user data
+    assert answer["exports"]["on_call_role"] == "arn:aws:role"
+    assert "Role rucket-on-call" not in as_it_stands()["given"]
+
+
 def test_nodes_come_after_the_ways_to_their_machines_and_go_before_them() -> None:
     """An `up` and a `down` need SSH until the last node is gone."""
     awaited = as_it_stands()["awaited"]
@@ -182,6 +206,7 @@ def test_clients_have_one_address_that_leads_to_all_nodes() -> None:
         ({"ssh_public_key": ""}, "rucket:aws.ssh_public_key: must be a public key"),
         ({"operators": ["me"]}, "rucket:aws.operators.0: "),
         ({"clients": []}, "rucket:aws.clients: "),
+        ({"on_call": ["*"]}, "rucket:aws.on_call: '*' is no ARN of a user or role"),
         ({"disks": 2}, "rucket:aws.disks: "),
     ],
 )

@@ -1,0 +1,65 @@
+"""The role for on-call duty. Nodes have none, as Rucket asks AWS for nothing."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING
+
+import pulumi
+import pulumi_aws as aws
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+_POLICY_VERSION = "2012-10-17"
+
+
+def create_on_call_role(
+    principals: Sequence[str], instances: Iterable[aws.ec2.Instance], key: aws.kms.Key
+) -> pulumi.Output[str]:
+    """Make it, and return its ARN. It brings back a machine that hangs, and can't delete one, copy
+    a disk, or read the user data, which has the host's private key.
+    """
+    trust = {"Effect": "Allow", "Principal": {"AWS": principals}, "Action": "sts:AssumeRole"}
+    role = aws.iam.Role(
+        "rucket-on-call",
+        description="Restarts the machines of Rucket",
+        assume_role_policy=json.dumps({"Version": _POLICY_VERSION, "Statement": [trust]}),
+    )
+    statements = [
+        {
+            "Effect": "Allow",
+            "Action": [
+                "ec2:GetConsoleOutput",
+                "ec2:RebootInstances",
+                "ec2:StartInstances",
+                "ec2:StopInstances",
+            ],
+            "Resource": [instance.arn for instance in instances],
+        },
+        {
+            "Effect": "Allow",
+            "Action": [
+                "ec2:DescribeInstances",
+                "ec2:DescribeInstanceStatus",
+                "ec2:DescribeVolumeStatus",
+                "elasticloadbalancing:DescribeTargetGroups",
+                "elasticloadbalancing:DescribeTargetHealth",
+            ],
+            "Resource": "*",  # AWS has no narrower scope for these
+        },
+        {
+            # Without this grant a machine with encrypted disks stops again as it starts.
+            "Effect": "Allow",
+            "Action": ["kms:CreateGrant"],
+            "Resource": key.arn,
+            "Condition": {"Bool": {"kms:GrantIsForAWSResource": "true"}},
+        },
+    ]
+    aws.iam.RolePolicy(
+        "rucket-on-call",
+        role=role.id,
+        policy=pulumi.Output.json_dumps({"Version": _POLICY_VERSION, "Statement": statements}),
+    )
+    arn: pulumi.Output[str] = role.arn
+    return arn

@@ -158,8 +158,8 @@ else
 endif
 
 .PHONY: kubernetes-test-all
-kubernetes-test-all: tools ## All tests on a local Kubernetes: the manual's commands, certificates, full volumes, regions by a stack file, chaos (as root)
-	@.venv/bin/python -c 'from tests.hosts.deployment import build_release; build_release()' # while there is a network
+kubernetes-test-all: tools ## All tests on a local Kubernetes: the manual's commands, certificates, an ingress, full volumes, regions by a stack file, chaos (as root)
+	@.venv/bin/python -m tests.kubernetes.downloads
 	.venv/bin/python -m tests.kubernetes.local $(PYTEST) tests/kubernetes $(ARGS)
 
 .PHONY: kubernetes-proof

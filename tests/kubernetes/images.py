@@ -39,9 +39,9 @@ def save_images(directory: Path) -> None:
     with locked(context):
         lay_out(plan, lambda _: None)
         settings = _follow_dockerfile(context, own)
+        _write_next_layer(context, directory / "next.tar")
     write_python_layer(base, _PROGRAMS)
     save_image(directory / "rucket.image", RUCKET_IMAGE, [base, own], settings)
-    _write_next_layer(context, directory / "next.tar")
     save_image(directory / NEXT_ARCHIVE, NEXT_IMAGE, [base, own, directory / "next.tar"], settings)
     # The process that holds a pod's namespaces has nothing to do but to be there.
     idle = {"Entrypoint": [str(_SLEEP), "infinity"], "User": "65535:65535"}

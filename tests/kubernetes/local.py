@@ -14,6 +14,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -60,7 +61,7 @@ def main(command: list[str]) -> int:
     progress = Progress(Console(stderr=True))
     try:
         ensure_helm(progress)
-        programs = _ensure_programs(progress)
+        programs = ensure_conda_programs("Kubernetes", _VERSION, _CONDA_PACKAGES, progress)
         with tempfile.TemporaryDirectory(prefix="rucket-kubernetes-") as directory:
             with progress.step("making the image", usually="10 to 40 seconds"):
                 save_images(Path(directory))
@@ -77,7 +78,8 @@ def lacks() -> str:
     missing = [package for name, package in _DEBIAN_PACKAGES.items() if not shutil.which(name)]
     if missing:
         return f"Debian's packages {', '.join(missing)}"
-    if not (_kept_programs() / "complete").exists() and not shutil.which("micromamba"):
+    is_installed = (_kept_programs("Kubernetes", _VERSION) / "complete").exists()
+    if not is_installed and not shutil.which("micromamba"):
         return "micromamba on PATH, which gets its programs"
     if subprocess.run([*_APART, "true"], capture_output=True, check=False).returncode != 0:
         return "the right to make namespaces"
@@ -87,19 +89,22 @@ def lacks() -> str:
     return "" if Path("/dev/loop-control").exists() else "loop devices"
 
 
-def _kept_programs() -> Path:
-    return cache_directory() / f"kubernetes-{_VERSION}-{release_platform()}"
+def _kept_programs(title: str, version: str) -> Path:
+    return cache_directory() / f"{title.lower()}-{version}-{release_platform()}"
 
 
-def _ensure_programs(progress: Progress) -> Path:
-    kept = _kept_programs()
+def ensure_conda_programs(
+    title: str, version: str, packages: Sequence[str], progress: Progress
+) -> Path:
+    """The folder with the programs of conda-forge's packages, which are installed once."""
+    kept = _kept_programs(title, version)
     if not (kept / "complete").exists():
         shutil.rmtree(kept, ignore_errors=True)  # of an installation that was cut off
         create = ["micromamba", "create", "--yes", "--prefix", str(kept), "--channel"]
-        with progress.step(f"installing Kubernetes {_VERSION}, once", usually="30 seconds"):
-            code, said = run_build([*create, "conda-forge", *_CONDA_PACKAGES], timeout_s=_INSTALL_S)
+        with progress.step(f"installing {title} {version}, once", usually="30 seconds"):
+            code, said = run_build([*create, "conda-forge", *packages], timeout_s=_INSTALL_S)
         if code != 0:
-            raise ToolError(f"micromamba can't install Kubernetes:\n{said[-2000:]}")
+            raise ToolError(f"micromamba can't install {title}:\n{said[-2000:]}")
         (kept / "complete").touch()
     return kept / "bin"
 

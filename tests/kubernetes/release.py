@@ -100,7 +100,7 @@ class Release:
         command = ["kubectl", "-n", self.namespace, "port-forward", f"pod/{pod}", f"{port}:9000"]
         forward = subprocess.Popen(command, stdout=subprocess.DEVNULL)
         try:
-            with self._client(f"http://127.0.0.1:{port}") as client:
+            with self.client_at(f"http://127.0.0.1:{port}") as client:
                 yield client
         finally:
             forward.terminate()
@@ -108,11 +108,11 @@ class Release:
 
     def client_of_service(self) -> AbstractContextManager[S3Client]:
         """An S3 client at the address of the Service, which only a local Kubernetes lets reach."""
-        return self._client(f"http://{self.get(f'service/{self._name}')['spec']['clusterIP']}")
+        return self.client_at(f"http://{self.get(f'service/{self._name}')['spec']['clusterIP']}")
 
     def client_of_pod(self, pod: str) -> AbstractContextManager[S3Client]:
         """The same at the address of a pod."""
-        return self._client(f"http://{self.get(f'pod/{pod}')['status']['podIP']}:9000")
+        return self.client_at(f"http://{self.get(f'pod/{pod}')['status']['podIP']}:9000")
 
     def check(self, pod: str, bodies: Mapping[str, bytes]) -> None:
         """All objects are there, by a pod."""
@@ -138,7 +138,8 @@ class Release:
         )
 
     @contextmanager
-    def _client(self, endpoint: str) -> Iterator[S3Client]:
+    def client_at(self, endpoint: str) -> Iterator[S3Client]:
+        """An S3 client of the root user, once the endpoint answers."""
         found = self.get(f"secret/{self._name}")["data"]
         keys = {name: base64.b64decode(value).decode() for name, value in found.items()}
         with closing(s3_client(endpoint, keys["access_key"], keys["secret_key"])) as client:

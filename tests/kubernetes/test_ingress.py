@@ -1,0 +1,82 @@
+"""Clients behind a real ingress controller, on a local Kubernetes: `make kubernetes-test-all`."""
+
+import os
+import re
+import subprocess
+import time
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from http.client import HTTPConnection
+from pathlib import Path
+from typing import Final
+from urllib.parse import urlsplit
+
+import pytest
+
+from rucket_platform.clients.health import Health, probe
+from rucket_platform.wait import wait_until
+from tests.deploy.project import REPOSITORY
+from tests.kubernetes.downloads import ensure_traefik
+from tests.kubernetes.release import BUCKET, PATIENCE_S, Release, differing
+from tests.server_process import free_ports
+
+_PAGE: Final = REPOSITORY / "docs" / "operations" / "deploy-kubernetes.md"
+_KEYS: Final = ("a//b", "a/./b", "a/../b", "/a", "a/", "50% + ü;#?\\", "a%2Fb")
+_SLOW_UPLOAD_S: Final = 65  # Traefik's own limit is 60
+
+
+@contextmanager
+def _traefik(log: Path) -> Iterator[str]:
+    """Its URL. It has the manual's options, and runs beside the nodes, where it reaches pods."""
+    (port,) = free_ports(1)
+    command = [
+        *(ensure_traefik(), "--providers.kubernetesingress", "--global.checknewversion=false"),
+        f"--entrypoints.web.address=127.0.0.1:{port}",
+        *re.findall(r"`(--entrypoints\.web\.\S+)`", _PAGE.read_text()),
+    ]
+    url = f"http://localhost:{port}"
+    with log.open("wb") as file, subprocess.Popen(command, stdout=file, stderr=file) as process:
+        try:
+            wait_until(
+                lambda: probe(url, timeout_s=2.0) is Health.READY,
+                timeout_s=PATIENCE_S,
+                what="the ingress to lead to the pods",
+            )
+            yield url
+        finally:
+            process.kill()
+
+
+@pytest.mark.timeout(900)
+def test_an_ingress_passes_all_keys_and_large_and_slow_bodies(
+    release: Release, tmp_path: Path
+) -> None:
+    """A proxy that tidies a path breaks its signature."""
+    release.upgrade("persistence.size=5Gi", "ingress.enabled=true", "ingress.hosts={localhost}")
+    bodies = {key: key.encode() for key in _KEYS} | {"large": os.urandom(64 << 20)}
+
+    with _traefik(tmp_path / "traefik.log") as url, release.client_at(url) as client:
+        client.create_bucket(Bucket=BUCKET)
+        for key, body in bodies.items():
+            client.put_object(Bucket=BUCKET, Key=key, Body=body)
+        slow = client.generate_presigned_url("put_object", {"Bucket": BUCKET, "Key": "slow"})
+        bodies["slow"] = _put_slowly(slow)
+
+        assert differing(client, bodies) == []
+        listed = client.list_objects_v2(Bucket=BUCKET)["Contents"]
+        assert {one["Key"] for one in listed} == set(bodies)
+
+
+def _put_slowly(url: str) -> bytes:
+    """Send a piece each second; return the body."""
+    piece, parts = os.urandom(64 << 10), urlsplit(url)
+    with closing(HTTPConnection(parts.netloc, timeout=PATIENCE_S)) as connection:
+        connection.putrequest("PUT", f"{parts.path}?{parts.query}")
+        connection.putheader("Content-Length", str(len(piece) * _SLOW_UPLOAD_S))
+        connection.endheaders()
+        for _ in range(_SLOW_UPLOAD_S):
+            connection.send(piece)
+            time.sleep(1)
+        answer = connection.getresponse()
+        assert answer.status == 200, answer.read()
+    return piece * _SLOW_UPLOAD_S

@@ -1,0 +1,28 @@
+"""The readiness of a node whose devices fill up."""
+
+from rucket.model.errors import OperatingError
+from rucket.service.room_health import LOOK_INTERVAL_S, RoomHealth
+from tests.simulator.test_scheduler import Run
+
+
+def test_a_gateway_that_is_rarely_checked_answers_by_the_present_state():
+    """Otherwise a node with many gateways would be ready and not, by turns."""
+    run, state = Run(), "room"
+
+    def is_full_alone():
+        if state == "broken":
+            raise OperatingError("the registry of devices can't be read")
+        return state == "full"
+
+    async def answers():
+        nonlocal state
+        health = RoomHealth(is_full_alone, run.tasks)
+        found = [health.is_good()]
+        for next_state in ("full", "room", "full", "broken", "full"):
+            await run.tasks.sleep(60)
+            state = next_state
+            await run.tasks.sleep(2 * LOOK_INTERVAL_S)
+            found.append(health.is_good())
+        return found
+
+    assert run.run(answers()) == [True, False, True, False, True, False]

@@ -88,6 +88,7 @@ class RucketProcess:
         self.config = _merged(_default_config(directory), config or {})
         self._process: subprocess.Popen[bytes] | ForkedRucket | None = None
         self._family: list[psutil.Process] = []
+        self._log_start_bytes = 0
 
     # --- what it is -------------------------------------------------------------------------
 
@@ -165,6 +166,7 @@ class RucketProcess:
         self.config_path.write_text(to_toml(self.config), encoding="utf-8")
         arguments = ["serve", "-c", str(self.config_path), *self.arguments]
         with self.log_path.open("ab") as log:
+            self._log_start_bytes = log.tell()
             are_settings = all(name.startswith("RUCKET__") for name in self.environment)
             if self.command is None and are_settings:
                 output = log.fileno()
@@ -189,7 +191,7 @@ class RucketProcess:
             )
 
     def wait_ready(self, timeout_s: float = READY_TIMEOUT_S) -> None:
-        """Return as soon as the server says that it can commit.
+        """Return as soon as the server says that it can commit, and all its processes are at work.
 
         Raises:
             ServerProcessError: It ended, or was not ready within `timeout_s`.
@@ -198,10 +200,20 @@ class RucketProcess:
             code = self._started().poll()
             if code is not None:
                 raise ServerProcessError(f"the server ended with exit code {code}{self._tail()}")
-            if self.is_ready():
+            if self.is_ready() and not self._is_starting():
                 self._remember_family()
                 return
         raise ServerProcessError(f"the server was not ready within {timeout_s} s{self._tail()}")
+
+    def _is_starting(self) -> bool:
+        """Whether a log that would have the supervisor's `ready` lacks it.
+
+        The first gateway answers the health page while other processes still read their files.
+        """
+        with self.log_path.open("rb") as log:
+            log.seek(self._log_start_bytes)
+            lines = log.read()
+        return b'"level":"info"' in lines and b'"event":"ready"' not in lines
 
     def is_ready(self) -> bool:
         """Whether the health page says at this moment that the server can commit."""

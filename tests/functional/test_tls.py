@@ -187,7 +187,6 @@ def test_a_renewed_certificate_is_shown_without_a_restart(tmp_path: Path) -> Non
     after = (renewed / "cert.pem").read_text()
     tls = {"tls_cert": str(files["cert.pem"]), "tls_key": str(files["key.pem"])}
     with _TlsServer(tmp_path, {"server": tls}) as server:
-        _wait_for_log(server, "ready", process_count=1)  # all gateways have read the first pair
         context = ssl.create_default_context(cafile=str(files["cert.pem"]))
         with closing(HTTPSConnection(*server.address, timeout=20, context=context)) as connected:
             _ask_for_health(connected)
@@ -219,7 +218,6 @@ def test_a_gateway_that_starts_during_a_renewal_waits_for_it(tmp_path, is_mended
     whole = certificate.read_text()
     tls = {"tls_cert": str(certificate), "tls_key": str(tmp_path / "key.pem")}
     with _TlsServer(tmp_path, {"server": tls}) as server:
-        _wait_for_log(server, "ready", process_count=1)
         certificate.write_text(whole[: len(whole) // 2])
 
         os.kill(server.pids("gateway")[0], signal.SIGKILL)

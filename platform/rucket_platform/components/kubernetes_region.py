@@ -129,8 +129,11 @@ class KubernetesRegion(Region):
         return hosts.with_addresses(nodes, addresses_of_regions)
 
     def _service_for_regions(self, pods: topology.Pods) -> dict[str, Any]:
-        """Hosts don't reach the addresses of a Kubernetes' own Services."""
-        if self._args.hosts is None:
+        """Neither hosts nor another Kubernetes reach the addresses of one's own Services."""
+        asked: Any = pods.values
+        for key in ("geo", "service", "type"):
+            asked = asked.get(key) if isinstance(asked, Mapping) else None
+        if self._args.hosts is None and asked != "LoadBalancer":
             return {"clusterIP": pods.region_address}
         return {"type": "LoadBalancer", "loadBalancerIP": pods.region_address}
 

@@ -141,10 +141,11 @@ class BreakablePod:
         except SubstrateError as error:
             if "violates PodSecurity" not in str(error):
                 raise
+            where = "" if self.pods.context is None else f" --context {self.pods.context}"
             raise SubstrateError(
                 f"namespace {namespace} admits no container with NET_ADMIN, which a cut takes; "
                 f"for the time of the run: kubectl label --overwrite namespace {namespace} "
-                f"pod-security.kubernetes.io/enforce=privileged"
+                f"pod-security.kubernetes.io/enforce=privileged{where}"
             ) from error
 
         def is_running() -> bool:

@@ -3,6 +3,7 @@
 | changed                            | effect                                                    |
 |------------------------------------|-----------------------------------------------------------|
 | region, namespace, context         | replacement, the old one first                            |
+| context, for the same Kubernetes   | in place                                                  |
 | values, endpoint, start_timeout_s  | in place: `helm upgrade`, which restarts what it has to   |
 | status (found by refresh)          | in place: heal                                            |
 
@@ -50,9 +51,17 @@ class HelmReleaseKind:
         return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
-        """Tell what differs from what was declared last, or was found by refresh."""
+        """Tell what differs from what was declared last, or was found by refresh.
+
+        Raises:
+            SubstrateError: A new context leads nowhere, which is found before the release goes.
+        """
         effects = dict.fromkeys(changed((*_IN_PLACE, "status"), state, inputs), Effect.UPDATE)
-        return effects | dict.fromkeys(changed(_REPLACING, state, inputs), Effect.REPLACE)
+        effects |= dict.fromkeys(changed(_REPLACING, state, inputs), Effect.REPLACE)
+        context = inputs.get("context")
+        if "context" in effects and self._releases.is_also_in(release_plan(state), context):
+            effects["context"] = Effect.UPDATE
+        return effects
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
         """Predict."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import subprocess
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -27,6 +27,8 @@ _DEPLOYED: Final = "deployed"
 _LEAVING: Final = "refuses clients: it leaves its deployment"
 _CHANGED_BY_HAND: Final = "conflict occurred while applying"
 _NOT_FOUND: Final = "release: not found"
+_UNREACHABLE: Final = "cluster unreachable"
+_ADDRESS_REFUSED: Final = "failed to allocate IP"
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,11 +73,8 @@ class HelmReleases:
         if _CHANGED_BY_HAND in done.stderr:
             done = upgrade("--force-conflicts")  # which Helm 3 neither needs nor knows
         if done.returncode != 0:
-            raise SubstrateError(
-                f"{plan.pods.title}: {'; '.join([_reason(done), *_troubles(plan)])}; "
-                f"`kubectl -n {plan.namespace} get pods,events` says more, and "
-                f"`helm -n {plan.namespace} rollback {plan.name}` ends an upgrade that was cut off"
-            )
+            reason = _reason(done)
+            raise SubstrateError(f"{plan.pods.title}: {reason}; {_advice(plan, reason)}")
 
     def status(self, plan: ReleasePlan) -> NodeStatus:
         """Tell whether the release is there, and its last upgrade went well.
@@ -83,14 +82,22 @@ class HelmReleases:
         Raises:
             SubstrateError: Kubernetes doesn't answer.
         """
-        done = _helm(plan, "status", plan.name, "-o", "json", timeout_s=_LOOK_S)
-        if done.returncode != 0:
-            if _NOT_FOUND in done.stderr:
-                return NodeStatus.ABSENT
-            raise SubstrateError(f"{plan.pods.title}: {_reason(done)}")
-        info = json.loads(done.stdout)["info"]
+        info = _info(plan)
+        if info is None:
+            return NodeStatus.ABSENT
         is_well = info["status"] == _DEPLOYED and info.get("description") != _LEAVING
         return NodeStatus.RUNNING if is_well else NodeStatus.NOT_READY
+
+    def is_also_in(self, plan: ReleasePlan, context: str | None) -> bool:
+        """Tell whether another context leads to this very release, by when it was installed.
+
+        Raises:
+            SubstrateError: One of the two leads to no Kubernetes that answers.
+        """
+        there, here = _info(replace(plan, context=context)), _info(plan)
+        if there is None or here is None:
+            return False
+        return bool(there["first_deployed"] == here["first_deployed"])
 
     def refuse_clients(self, plan: ReleasePlan) -> None:
         """Return once no client is connected to its pods any more, which go on otherwise. They
@@ -143,6 +150,37 @@ def _helm(
         )
     except subprocess.TimeoutExpired as error:
         raise SubstrateError(f"{plan.pods.title}: no answer within {timeout_s:.0f} s") from error
+
+
+def _info(plan: ReleasePlan) -> dict[str, Any] | None:
+    """What Helm has noted of the release; None if it isn't there."""
+    done = _helm(plan, "status", plan.name, "-o", "json", timeout_s=_LOOK_S)
+    if done.returncode == 0:
+        return dict(json.loads(done.stdout)["info"])
+    if _NOT_FOUND in done.stderr:
+        return None
+    raise SubstrateError(f"{plan.pods.title}: {_reason(done)}")
+
+
+def _advice(plan: ReleasePlan, reason: str) -> str:
+    """What to do about a release that Helm couldn't install or upgrade."""
+    if _UNREACHABLE in reason:
+        return "`kubectl config get-contexts` shows what `kubernetes.context` may be"
+    if _ADDRESS_REFUSED in reason:
+        return (
+            "`region_address` is a free address of this Kubernetes' Services, or that of a load "
+            "balancer with `values: {geo: {service: {type: LoadBalancer}}}`, as regions in two "
+            "Kubernetes need it"
+        )
+    kubectl, helm = f"kubectl -n {plan.namespace}", f"helm -n {plan.namespace}"
+    if plan.context is not None:
+        kubectl += f" --context {plan.context}"
+        helm += f" --kube-context {plan.context}"
+    commands = (
+        f"`{kubectl} get pods,events` says more, and "
+        f"`{helm} rollback {plan.name}` ends an upgrade that was cut off"
+    )
+    return "; ".join([*_troubles(plan), commands])
 
 
 def _troubles(plan: ReleasePlan) -> list[str]:

@@ -8,11 +8,12 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from rich.markup import escape
 from rich.table import Table
 
 from rucket_platform.clients.admin import AdminClient, MemberRecord
 from rucket_platform.clients.connection import Connection
-from rucket_platform.errors import AdminApiError, ServerUnreachable
+from rucket_platform.errors import AdminApiError, ServerUnreachable, SubstrateError
 from rucket_platform.hosts.nodes import HostNodes
 from rucket_platform.provider.authority import is_due
 from rucket_platform.provider.certificates import CertificatesKind
@@ -40,6 +41,7 @@ class NodeView:
     """One line of the table: a node, or all pods of a region in Kubernetes.
 
     Attributes:
+        data_dir: Or why the Kubernetes of the pods doesn't answer.
         used_bytes: None where nobody knows.
     """
 
@@ -137,7 +139,7 @@ def table_of(nodes: Iterable[NodeView]) -> Table:
             node.version,
             node.endpoint,
             "-" if node.used_bytes is None else size_text(node.used_bytes),
-            node.data_dir,
+            escape(node.data_dir),
         )
     return table
 
@@ -174,14 +176,18 @@ def _look_at_host(outputs: Mapping[str, Any]) -> NodeView:
 
 def _look_at_release(outputs: Mapping[str, Any]) -> NodeView:
     plan = release_plan(outputs)
+    try:
+        status, place = HelmReleases().status(plan), f"namespace {plan.namespace}"
+    except SubstrateError as error:
+        status, place = NodeStatus.UNREACHABLE, str(error)
     return NodeView(
         region=plan.name,
         node=f"{plan.values['replicaCount']} pods",
-        status=HelmReleases().status(plan),
+        status=status,
         pid=None,
         version=str(plan.values["image"]["tag"]),
         endpoint=str(outputs["endpoint"]),
-        data_dir=f"namespace {plan.namespace}",
+        data_dir=place,
         used_bytes=None,
     )
 

@@ -8,6 +8,8 @@ import json
 import os
 import secrets
 import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
 from itertools import count
 from pathlib import Path
 from typing import Any, Final
@@ -18,40 +20,48 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from rucket_platform.wait import wait_until
 from tests.kubernetes.commands import run, succeeds
 from tests.kubernetes.images import NEXT_ARCHIVE
-from tests.kubernetes.node import BRIDGE, GATEWAY, Node
+from tests.kubernetes.node import FIRST, SECOND, Node, Site
 
-SERVICES: Final = "10.232.0.0/16"
+SERVICES: Final = FIRST.services
 _PATIENCE_S: Final = 240.0
 _LOG_LINES: Final = 8
 _DNS: Final = """.:53 {{
     bind {address}
     kubernetes cluster.local in-addr.arpa {{
-        kubeconfig {kubeconfig} local
+        kubeconfig {kubeconfig} {context}
     }}
 }}
 """
 
 
 class Cluster:
-    """A Kubernetes that `start` brings up and `close` ends; `KUBECONFIG` leads to it."""
+    """A Kubernetes that `start` brings up and `close` ends; `KUBECONFIG` leads to the first."""
 
-    def __init__(self, directory: Path, node_count: int = 3) -> None:
-        assert len(json.loads(run("ip", "-json", "route"))) == 0, "this isn't a network of its own"
-        self._directory = directory / "cluster"
+    def __init__(self, directory: Path, node_count: int = 3, site: Site = FIRST) -> None:
+        if site == FIRST:
+            assert not json.loads(run("ip", "-json", "route")), "this isn't a network of its own"
+            self._directory = directory / "cluster"
+            self.kubeconfig = Path(os.environ["KUBECONFIG"])
+        else:
+            self._directory = directory / site.context
+            self.kubeconfig = self._directory / "kubeconfig"
+        self.site = site
         self._directory.mkdir()
         run("mount", "-t", "tmpfs", "tmpfs", self._directory)
-        self._kubeconfig = Path(os.environ["KUBECONFIG"])
         self._daemons: list[subprocess.Popen[bytes]] = []
-        self.nodes = [Node(self._directory, number + 1) for number in range(node_count)]
+        self.nodes = [
+            Node(self._directory, number + 1, site, self.kubeconfig) for number in range(node_count)
+        ]
         self._volume_numbers = count()
 
     def start(self) -> None:
         """Return once all nodes take pods."""
+        bridge = self.site.bridge
         run("ip", "link", "set", "lo", "up")
         # By default a bridge takes the address of a port, and another one when that port goes.
-        run("ip", "link", "add", BRIDGE, "address", "02:00:00:00:01:00", "type", "bridge")
-        run("ip", "address", "add", f"{GATEWAY}/24", "dev", BRIDGE)
-        run("ip", "link", "set", BRIDGE, "up")
+        run("ip", "link", "add", bridge, "address", "02:00:00:00:01:00", "type", "bridge")
+        run("ip", "address", "add", f"{self.site.gateway}/24", "dev", bridge)
+        run("ip", "link", "set", bridge, "up")
         Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
         self._start_control_plane()
         for node in self.nodes:
@@ -67,6 +77,39 @@ class Cluster:
         for daemon in self._daemons:
             daemon.kill()
             daemon.wait()
+
+    @contextmanager
+    def beside(self) -> Iterator["Cluster"]:
+        """A second Kubernetes of one node, of which nothing stays after the block.
+
+        Tests reach both; what is in one reaches nothing of the other.
+        """
+        other = Cluster(self._directory.parent, 1, SECOND)
+        walls = [
+            (*rule, "-i", here.bridge, "-j", "REJECT")
+            for here, there in ((self.site, other.site), (other.site, self.site))
+            for rule in (("FORWARD", "-o", there.bridge), ("INPUT", "-d", there.gateway))
+        ]
+        for wall in walls:
+            run("iptables", "--append", *wall)
+        try:
+            try:
+                other.start()
+            except Exception:
+                print(other.last_words())
+                raise
+            yield other
+        finally:
+            other.close()
+            for wall in walls:
+                run("iptables", "--delete", *wall)
+            run("ip", "link", "delete", other.site.bridge)  # and with it the routes
+            run("umount", "--lazy", other._directory)
+            other._directory.rmdir()
+
+    def kubectl(self, *arguments: str, text: str = "") -> str:
+        """What kubectl prints for this one, with `text` as its input."""
+        return run("kubectl", f"--kubeconfig={self.kubeconfig}", *arguments, text=text)
 
     def node(self, name: str) -> Node:
         """The one of that name."""
@@ -96,7 +139,7 @@ class Cluster:
             "volumeBindingMode": "WaitForFirstConsumer",
             "allowVolumeExpansion": True,
         }
-        run("kubectl", "create", "-f", "-", text=json.dumps(storage_class))
+        self.kubectl("create", "-f", "-", text=json.dumps(storage_class))
         for node in self.nodes * volumes_per_node:
             self.add_volume(node, name, size_bytes)
 
@@ -104,7 +147,7 @@ class Cluster:
         """Give a class one more."""
         name = f"{storage_class}-{node.name}-{next(self._volume_numbers)}"
         volume = _volume(node, name, storage_class, size_bytes)
-        run("kubectl", "create", "-f", "-", text=json.dumps(volume))
+        self.kubectl("create", "-f", "-", text=json.dumps(volume))
 
     def last_words(self) -> str:
         """The ends of the logs of all its programs."""
@@ -118,36 +161,46 @@ class Cluster:
             )
         )
 
+    @property
+    def _api_port(self) -> int:
+        return 6443 + self.site.number
+
     def _all_take_pods(self) -> bool:
         """A node has a taint from its first moment until a little after it is ready."""
-        found = json.loads(run("kubectl", "get", "nodes", "-o", "json"))["items"]
+        found = json.loads(self.kubectl("get", "nodes", "-o", "json"))["items"]
         return len(found) == len(self.nodes) and not any(one["spec"].get("taints") for one in found)
 
     def _route_services(self) -> None:
         """The kube-proxy of a node leads to them, as it does behind a load balancer."""
         living = next(node for node in self.nodes if node.is_on)
-        run("ip", "route", "replace", SERVICES, "via", living.address)
+        run("ip", "route", "replace", self.site.services, "via", living.address)
 
     def _start_control_plane(self) -> None:
         self._write_credentials()
-        self._start("etcd", "--data-dir=etcd", "--unsafe-no-fsync")
+        etcd, peers = (f"http://127.0.0.1:{port + 10 * self.site.number}" for port in (2379, 2380))
+        self._start(
+            "etcd",
+            *("--data-dir=etcd", "--unsafe-no-fsync", f"--listen-peer-urls={peers}"),
+            *(f"--listen-client-urls={etcd}", f"--advertise-client-urls={etcd}"),
+        )
         self._start(
             "kube-apiserver",
-            *("--etcd-servers=http://127.0.0.1:2379", f"--advertise-address={GATEWAY}"),
+            *(f"--etcd-servers={etcd}", f"--advertise-address={self.site.gateway}"),
             *("--cert-dir=.", "--token-auth-file=tokens.csv", "--authorization-mode=RBAC"),
             "--service-account-issuer=https://kubernetes.default.svc",
             "--service-account-key-file=accounts.key",
             "--service-account-signing-key-file=accounts.key",
-            f"--service-cluster-ip-range={SERVICES}",
+            f"--service-cluster-ip-range={self.site.services}",
+            f"--secure-port={self._api_port}",
             "--kubelet-preferred-address-types=InternalIP",
             "--watch-cache=false",  # which takes a newer etcd
         )
         wait_until(
-            lambda: succeeds("kubectl", "get", "--raw=/readyz"),
+            lambda: succeeds("kubectl", f"--kubeconfig={self.kubeconfig}", "get", "--raw=/readyz"),
             timeout_s=_PATIENCE_S,
             what="the API of Kubernetes",
         )
-        alone = (f"--kubeconfig={self._kubeconfig}", "--leader-elect=false", "--secure-port=0")
+        alone = (f"--kubeconfig={self.kubeconfig}", "--leader-elect=false", "--secure-port=0")
         self._start("kube-scheduler", *alone)
         self._start(
             "kube-controller-manager",
@@ -156,7 +209,9 @@ class Cluster:
             "--node-monitor-grace-period=25s",
         )
         (self._directory / "Corefile").write_text(
-            _DNS.format(address=GATEWAY, kubeconfig=self._kubeconfig)
+            _DNS.format(
+                address=self.site.gateway, kubeconfig=self.kubeconfig, context=self.site.context
+            )
         )
         self._start("coredns")
 
@@ -168,20 +223,21 @@ class Cluster:
         token = secrets.token_hex()
         (self._directory / "tokens.csv").write_text(f"{token},admin,admin,system:masters\n")
         server = {
-            "server": f"https://{GATEWAY}:6443",
+            "server": f"https://{self.site.gateway}:{self._api_port}",
             # The API server makes it at its start.
             "certificate-authority": str(self._directory / "apiserver.crt"),
         }
+        name = self.site.context
         config = {
             "apiVersion": "v1",
             "kind": "Config",
-            "clusters": [{"name": "local", "cluster": server}],
-            "users": [{"name": "admin", "user": {"token": token}}],
-            "contexts": [{"name": "local", "context": {"cluster": "local", "user": "admin"}}],
-            "current-context": "local",
+            "clusters": [{"name": name, "cluster": server}],
+            "users": [{"name": name, "user": {"token": token}}],
+            "contexts": [{"name": name, "context": {"cluster": name, "user": name}}],
+            "current-context": name,
         }
-        self._kubeconfig.touch(0o600, exist_ok=False)
-        self._kubeconfig.write_text(json.dumps(config))
+        self.kubeconfig.touch(0o600, exist_ok=False)
+        self.kubeconfig.write_text(json.dumps(config))
 
     def _start(self, *command: str) -> None:
         with (self._directory / f"{command[0]}.log").open("wb") as log:

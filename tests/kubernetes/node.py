@@ -8,6 +8,7 @@ import json
 import os
 import struct
 import subprocess
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -20,10 +21,6 @@ from tests.kubernetes.images import SANDBOX_IMAGE
 CGROUPS: Final = "RUCKET_KUBERNETES_CGROUP"
 """The environment variable that names the cgroup below which all pods are."""
 CNI_PLUGINS: Final = Path("/usr/lib/cni")
-BRIDGE: Final = "nodes"
-GATEWAY: Final = "10.230.0.1"
-"""The address on the bridge of control plane, DNS and tests."""
-PODS: Final = "10.231.0.0/16"
 
 _PATIENCE_S: Final = 120.0
 # By default a cgroup gets the CPU time of one process, on which pods starve on a busy machine.
@@ -39,15 +36,62 @@ cni = {{ bin_dir = "{plugins}", conf_dir = "{directory}/cni" }}
 """
 
 
+@dataclass(frozen=True, slots=True)
+class Site:
+    """The names and addresses of a Kubernetes, none of which another on this machine has.
+
+    Attributes:
+        context: Its name in a kubeconfig.
+        node_prefix: What the names of its nodes begin with.
+        number: Counts from 0; addresses and ports follow from it.
+    """
+
+    context: str
+    node_prefix: str
+    number: int
+
+    @property
+    def bridge(self) -> str:
+        return f"{self.node_prefix}s"
+
+    @property
+    def gateway(self) -> str:
+        """The address on the bridge of control plane, DNS and tests."""
+        return self.address(1)
+
+    @property
+    def pods(self) -> str:
+        return f"{self._network(1)}.0.0/16"
+
+    @property
+    def services(self) -> str:
+        return f"{self._network(2)}.0.0/16"
+
+    def address(self, number: int) -> str:
+        """One on the bridge."""
+        return f"{self._network(0)}.0.{number}"
+
+    def pods_of(self, node_number: int) -> str:
+        """A node's part of `pods`."""
+        return f"{self._network(1)}.{node_number}.0/24"
+
+    def _network(self, offset: int) -> str:
+        return f"10.{230 + 10 * self.number + offset}"
+
+
+FIRST: Final = Site("local", "node", 0)
+SECOND: Final = Site("other", "other", 1)
+
+
 class Node:
     """A node that is switched off; `number` counts from 1."""
 
-    def __init__(self, directory: Path, number: int) -> None:
-        self.name = f"node-{number}"
-        self.address = f"10.230.0.{10 + number}"
-        self.pods = f"10.231.{number}.0/24"
+    def __init__(self, directory: Path, number: int, site: Site, kubeconfig: Path) -> None:
+        self.name = f"{site.node_prefix}-{number}"
+        self.address = site.address(10 + number)
+        self.pods = site.pods_of(number)
         self.directory = directory / self.name
-        self._number = number
+        self._number, self._site, self._kubeconfig = number, site, kubeconfig
         self._process: subprocess.Popen[bytes] | None = None
         (self.directory / "disks").mkdir(parents=True)
         (self.directory / "cni").mkdir()
@@ -61,12 +105,13 @@ class Node:
         """Start it with what its disks have; Kubernetes knows when it is ready."""
         apart = ("--net", "--mount", "--uts", "--ipc", "--pid", "--mount-proc", "--kill-child")
         init = Path(__file__).with_name("node_init.sh")
-        arguments = (self.name, self.address, GATEWAY, f"zone-{self._number}")
+        arguments = (self.name, self.address, self._site.gateway, f"zone-{self._number}")
         log = self.directory / "init.log"
         with log.open("wb") as file:
             self._process = subprocess.Popen(
                 ["unshare", *apart, "bash", init, *arguments],
                 cwd=self.directory,
+                env={**os.environ, "KUBECONFIG": str(self._kubeconfig)},
                 stdin=subprocess.PIPE,
                 stdout=file,
                 stderr=file,
@@ -76,7 +121,7 @@ class Node:
         # The same card after each start, or others would send to the one before for a while.
         card = ("name", "eth0", "address", f"02:00:00:00:00:{self._number:02x}")
         run("ip", "link", "add", self.name, "type", "veth", "peer", *card, "netns", self._pid())
-        run("ip", "link", "set", self.name, "master", BRIDGE, "up")
+        run("ip", "link", "set", self.name, "master", self._site.bridge, "up")
         assert self._process.stdin is not None
         with self._process.stdin as cable:
             cable.write(b"\n")
@@ -151,8 +196,8 @@ class Node:
             "kube-proxy.json": {
                 "apiVersion": "kubeproxy.config.k8s.io/v1alpha1",
                 "kind": "KubeProxyConfiguration",
-                "clientConnection": {"kubeconfig": os.environ["KUBECONFIG"]},
-                "clusterCIDR": PODS,
+                "clientConnection": {"kubeconfig": str(self._kubeconfig)},
+                "clusterCIDR": self._site.pods,
                 "oomScoreAdj": 0,
                 # Zero leaves the limits of this machine as they are.
                 "conntrack": {"maxPerCore": 0},
@@ -174,7 +219,7 @@ class Node:
             "failCgroupV1": False,
             "failSwapOn": False,
             "oomScoreAdj": 0,
-            "clusterDNS": [GATEWAY],
+            "clusterDNS": [self._site.gateway],
             "clusterDomain": "cluster.local",
             "resolvConf": "",
             "volumePluginDir": "/var/lib/kubelet/volume-plugins",

@@ -13,7 +13,7 @@ import pytest
 from rucket_platform.errors import FaultError, SubstrateError
 from rucket_platform.faults.pods import BreakablePod, PodFault
 from rucket_platform.provider.helm_release import HelmReleaseKind
-from rucket_platform.provider.resource_kind import Effect
+from rucket_platform.provider.resource_kind import Effect, HalfMade
 from rucket_platform.stacks.status import look_at_nodes
 from rucket_platform.substrates.helm_releases import HelmReleases
 from rucket_platform.substrates.substrate import NodeStatus
@@ -130,6 +130,18 @@ def test_a_region_is_not_removed_for_a_context_that_leads_nowhere(helm: Path) ->
 
     with pytest.raises(SubstrateError, match="of other: kubernetes cluster unreachable"):
         HelmReleaseKind(HelmReleases()).diff(state, {**state, "context": "other"})
+
+
+@pytest.mark.parametrize("found", [AWAY, ABSENT, installed("noon")])
+def test_a_release_that_a_failed_up_has_not_touched_is_not_recorded(helm: Path, found: str) -> None:
+    """`down` would fail at it, or remove what was installed by hand."""
+    (helm / "answer").write_text(f'case "$1" in status) {found} ;; *) exit 1 ;; esac\n')
+    (helm / "kubectl_answer").write_text("exit 1\n")
+
+    with pytest.raises(SubstrateError) as caught:
+        HelmReleaseKind(HelmReleases()).create(inputs("eu", "r:1"))
+
+    assert not isinstance(caught.value, HalfMade)
 
 
 def test_status_has_each_region_while_one_kubernetes_is_away(helm: Path) -> None:

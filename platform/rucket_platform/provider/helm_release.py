@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from rucket_platform.errors import ResourceRefused, SubstrateError
 from rucket_platform.hosts.restart_turns import RestartTurns
-from rucket_platform.provider.resource_kind import Effect, Found, changed
+from rucket_platform.provider.resource_kind import Effect, Found, HalfMade, changed
 from rucket_platform.substrates.helm_releases import HelmReleases, ReleasePlan
 from rucket_platform.substrates.substrate import NodeStatus
 
@@ -68,9 +68,21 @@ class HelmReleaseKind:
         return _updated(state, inputs)
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
-        """Install it, or take over one of that name."""
-        self._releases.ensure(release_plan(inputs))
-        return f"{inputs['namespace']}/{inputs['region']}", _updated({}, inputs)
+        """Install it, or take over one of that name.
+
+        Raises:
+            HalfMade: That has failed, and the release is there: its pods say why.
+        """
+        plan, resource_id = release_plan(inputs), f"{inputs['namespace']}/{inputs['region']}"
+        try:
+            self._releases.ensure(plan)
+        except SubstrateError as error:
+            if not self._has_failed(plan):
+                raise
+            # An image that never ran well is none to go back to.
+            state = _state({**inputs, "image": None}, NodeStatus.NOT_READY)
+            raise HalfMade(str(error), resource_id, state) from error
+        return resource_id, _updated({}, inputs)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
         """Upgrade it, in its turn."""
@@ -100,6 +112,13 @@ class HelmReleaseKind:
         """Uninstall it."""
         del resource_id
         self._releases.remove(release_plan(state))
+
+    def _has_failed(self, plan: ReleasePlan) -> bool:
+        """One that Helm hasn't touched isn't ours; a wrong context would fail later commands."""
+        try:
+            return self._releases.status(plan) is NodeStatus.NOT_READY
+        except SubstrateError:
+            return False
 
 
 def release_plan(inputs: Mapping[str, object]) -> ReleasePlan:

@@ -16,12 +16,14 @@ from typing import TYPE_CHECKING, Any
 
 import grpc  # type: ignore[import-untyped]
 import grpc.aio  # type: ignore[import-untyped]
+from pulumi.provider.experimental.property_value import PropertyValue
 from pulumi.provider.experimental.server import ProviderServicer
 from pulumi.runtime._grpc_settings import _GRPC_CHANNEL_OPTIONS
-from pulumi.runtime.proto import provider_pb2_grpc
+from pulumi.runtime.proto import provider_pb2, provider_pb2_grpc, status_pb2
 
 from rucket_platform.errors import PlatformError
 from rucket_platform.provider import engine_messages
+from rucket_platform.provider.resource_kind import HalfMade
 from rucket_platform.provider.schema import VERSION
 
 if TYPE_CHECKING:
@@ -52,11 +54,28 @@ def _with_plain_errors(
         except Exception as error:
             # The SDK wraps ours: "text:\nstack", ours as its context.
             cause = error.__context__
+            if isinstance(cause, HalfMade):
+                context.set_trailing_metadata(_to_be_recorded(cause, request))
             if isinstance(cause, PlatformError):
                 await context.abort(grpc.StatusCode.FAILED_PRECONDITION, str(cause))
             raise
 
     return answer
+
+
+def _to_be_recorded(error: HalfMade, request: Any) -> tuple[tuple[str, bytes], ...]:
+    """How the engine is told of a resource that is there although it failed; the SDK can't."""
+    made = provider_pb2.ErrorResourceInitFailed(
+        id=error.resource_id,
+        properties=PropertyValue.marshal_map(error.state),
+        inputs=request.properties,
+        reasons=[str(error)],
+    )
+    status = status_pb2.Status(
+        code=grpc.StatusCode.FAILED_PRECONDITION.value[0], message=str(error)
+    )
+    status.details.add().Pack(made)
+    return (("grpc-status-details-bin", status.SerializeToString()),)
 
 
 def serve(provider: Provider, arguments: list[str]) -> None:

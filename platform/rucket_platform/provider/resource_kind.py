@@ -7,7 +7,7 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Protocol
 
 from rucket_platform.clients.health import answering
-from rucket_platform.errors import ResourceRefused
+from rucket_platform.errors import ResourceRefused, SubstrateError
 from rucket_platform.provider.properties import Properties, is_unknown
 
 if TYPE_CHECKING:
@@ -33,6 +33,14 @@ class Found:
 
     state: Properties
     inputs: Properties
+
+
+class HalfMade(SubstrateError):
+    """A `create` that failed has left something, which the engine shall record to remove it."""
+
+    def __init__(self, reason: str, resource_id: str, state: Properties) -> None:
+        super().__init__(reason)
+        self.resource_id, self.state = resource_id, state
 
 
 class ResourceKind(Protocol):

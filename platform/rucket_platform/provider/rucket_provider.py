@@ -50,7 +50,12 @@ from rucket_platform.provider.monitoring import MonitoringKind, Watching
 from rucket_platform.provider.node import NodeKind
 from rucket_platform.provider.properties import from_engine, is_unknown, to_engine
 from rucket_platform.provider.replication import ReplicationKind
-from rucket_platform.provider.resource_kind import Effect, ResourceKind, unknown_and_missing
+from rucket_platform.provider.resource_kind import (
+    Effect,
+    HalfMade,
+    ResourceKind,
+    unknown_and_missing,
+)
 from rucket_platform.provider.schema import schema
 from rucket_platform.provider.user import UserKind
 from rucket_platform.substrates.helm_releases import HelmReleases
@@ -143,7 +148,11 @@ class RucketProvider(Provider):
         inputs = from_engine(request.properties)
         if request.preview:
             return CreateResponse("", to_engine(kind.preview({}, inputs), kind.secrets))
-        resource_id, state = await asyncio.to_thread(kind.create, inputs)
+        try:
+            resource_id, state = await asyncio.to_thread(kind.create, inputs)
+        except HalfMade as error:
+            error.state = to_engine(error.state, kind.secrets)  # which the servicer passes on
+            raise
         return CreateResponse(resource_id, to_engine(state, kind.secrets))
 
     async def read(self, request: ReadRequest) -> ReadResponse:

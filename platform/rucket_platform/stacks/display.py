@@ -22,6 +22,7 @@ _VERBS: dict[OpType, tuple[str, str]] = {
 }
 # What the engine adds to an error that has been told already.
 _NOISE = ("update failed", "an unhandled error occurred: program exited with non-zero exit code")
+_LIST_OF_ONE = "1 error occurred:\n\t* "  # before the error of a resource that is half made
 _KINDS = {
     "rucket:platform:Node": "node",
     "rucket:platform:HostNode": "node",
@@ -75,7 +76,7 @@ class EngineDisplay:
         self._progress.say(f"  {sign} {_title(step)} {verb}{because}")
 
     def _problem(self, urn: str | None, message: str) -> None:
-        text = message.strip().removeprefix("error: ")
+        text = message.strip().removeprefix("error: ").removeprefix(_LIST_OF_ONE)
         if text and not text.startswith(_NOISE) and text not in self.problems:
             self.problems.append(f"{_name(urn)}: {text}" if urn else text)
 

@@ -4,8 +4,10 @@ The tests follow one another on the same release, which each leaves well.
 """
 
 import json
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
@@ -30,6 +32,7 @@ from tests.terminal import Terminal
 pytestmark = pytest.mark.timeout(1500)
 _CLASS: Final = "standard"
 _PODS: Final = ["store-rucket-0", "store-rucket-1", "store-rucket-2"]
+_SLOW_REMOVAL_S: Final = 20
 _UPGRADE: Final = "helm upgrade store infra/charts/rucket -n storage --reset-then-reuse-values"
 
 
@@ -151,12 +154,18 @@ def _follow_job(shell: Terminal) -> str:
 
 def test_volumes_grow_without_a_restart(shell: Terminal, store: Release) -> None:
     """By the job; and by hand, as tools do it that run no jobs."""
+    wait_until(
+        lambda: sorted(store.identities()) == _PODS,
+        timeout_s=PATIENCE_S,
+        what="the pods of the test before to end",
+    )
     pods = store.identities()
 
-    shell.type(
-        "helm upgrade store infra/charts/rucket -n storage --reset-then-reuse-values "
-        "--set persistence.size=200Gi"
-    )
+    with _slow_removal(store):
+        shell.type(
+            "helm upgrade store infra/charts/rucket -n storage --reset-then-reuse-values "
+            "--set persistence.size=200Gi"
+        )
     assert [_claimed(store, pod) for pod in _PODS] == ["200Gi"] * 3
 
     shell.examples["200Gi"] = "300Gi"
@@ -168,6 +177,31 @@ def test_volumes_grow_without_a_restart(shell: Terminal, store: Release) -> None
     shell.type(f"{_UPGRADE} --set persistence.size=200Gi --no-hooks --wait")
     assert _claimed(store, _PODS[0]) == "300Gi"
     assert store.identities() == pods
+
+
+@contextmanager
+def _slow_removal(store: Release) -> Iterator[None]:
+    """The StatefulSet outlasts its deletion, as where the garbage collector is busy."""
+    name, finalizer = "statefulset/store-rucket", "example.com/slow"
+
+    def set_finalizers(*names: str) -> None:
+        patch = json.dumps({"metadata": {"finalizers": names}})
+        store.kubectl("patch", name, "--type=merge", "-p", patch)
+
+    def is_left_to_the_test() -> bool:
+        metadata = store.get(name)["metadata"]
+        return "deletionTimestamp" in metadata and metadata["finalizers"] == [finalizer]
+
+    def let_go() -> None:
+        wait_until(is_left_to_the_test, timeout_s=PATIENCE_S, what=f"the deletion of {name}")
+        time.sleep(_SLOW_REMOVAL_S)
+        set_finalizers()
+
+    set_finalizers(finalizer)
+    with ThreadPoolExecutor(1) as pool:
+        collector = pool.submit(let_go)
+        yield
+        collector.result()
 
 
 def _claimed(store: Release, pod: str) -> str:

@@ -11,6 +11,7 @@ import os
 import re
 import ssl
 import sys
+import time
 import urllib.error
 import urllib.request
 from pathlib import Path
@@ -29,8 +30,12 @@ def main() -> int:
         if re.fullmatch(rf"data-{name}-[0-9]+", claim):
             call("PATCH", f"{claims}/{claim}", patch)
             say(f"{claim} is to have {size}")
-    path = f"/apis/apps/v1/namespaces/{namespace}/statefulsets/{name}"
-    call("DELETE", path, {"propagationPolicy": "Orphan"})
+    sets = f"/apis/apps/v1/namespaces/{namespace}/statefulsets"
+    call("DELETE", f"{sets}/{name}", {"propagationPolicy": "Orphan"})
+    # Until Kubernetes has let its pods go it is still there, and would refuse the new size.
+    say(f"waiting until StatefulSet {name} is gone")
+    while call("GET", f"{sets}?fieldSelector=metadata.name%3D{name}")["items"]:
+        time.sleep(1)
     say(f"StatefulSet {name} is made anew by the upgrade; its pods go on")
     return 0
 

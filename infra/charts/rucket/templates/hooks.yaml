@@ -37,7 +37,7 @@ metadata:
   annotations: {{- include "rucket.hookAnnotations" 1 | nindent 4 }}
 rules:
   - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [list, patch]}
-  - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ $name }}], verbs: [delete]}
+  - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ $name }}], verbs: [delete, list]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -65,7 +65,8 @@ def account_sets(accounts: Iterable[Account]) -> tuple[Mapping[str, Account], ..
         missing = [role for role in ROLES if role not in by_name]
         raise TargetError(
             "the suite needs six accounts, each another user's: "
-            f"{', '.join(ROLES)}; the users file lacks {', '.join(missing)}"
+            f"{', '.join(ROLES)}; add {', '.join(missing)} to the file of --users, or to the "
+            "`users` of the stack's region and run `make up`"
         )
     return tuple(sets)
 

@@ -15,7 +15,6 @@ from rucket_platform.wait import wait_until
 from tests.deploy.project import STACK, Project, create_bucket
 from tests.kubernetes.cluster import Cluster
 from tests.kubernetes.commands import run
-from tests.kubernetes.downloads import S3_TESTS
 from tests.kubernetes.images import NEXT_IMAGE, RUCKET_IMAGE
 from tests.kubernetes.regions import REGIONS, declare_regions, service_of
 from tests.kubernetes.release import (
@@ -79,14 +78,6 @@ def test_loads_find_a_region_by_the_name_of_its_stack(shell: Terminal) -> None:
     shell.type(f"{load} eu'")
 
     assert "`kubernetes.endpoint` of region us" in shell.type(f"{load} us'", expect=2).err
-
-
-@pytest.mark.skipif(not S3_TESTS, reason="RUCKET_S3_TESTS names no copy of ceph/s3-tests")
-def test_conformance_judges_a_region_by_the_name_of_its_stack(shell: Terminal) -> None:
-    """Each 8th test, as in CI."""
-    gate = f"--stack {STACK} --region eu --every 8 --expectations conformance/expectations/d1.toml"
-
-    print(shell.type(f"make conformance SUITE={S3_TESTS} ARGS='{gate}'").out)
 
 
 def test_pods_that_are_broken_on_purpose_come_back(shell: Terminal) -> None:

@@ -180,7 +180,7 @@ hosts-test: tools ## A region on three local machines, by SSH (as root; needs sy
 	@$(PYTEST) tests/hosts -m "not long"
 
 .PHONY: hosts-test-all
-hosts-test-all: tools ## The same with the long tests: bad input, faults, a team, hosts without Python (also podman, crun, docker and libfaketime)
+hosts-test-all: tools ## The same with the long tests: bad input, faults, a team, hosts without Python (also podman, crun, docker, jq and libfaketime)
 	@$(PYTEST) tests/hosts
 
 .PHONY: hosts-proof

@@ -29,8 +29,6 @@ EXEMPT: Final = {
     # The internet
     "docker pull python:3.11-slim": "takes a registry",
     "apt install prometheus": "takes a mirror of Debian",
-    # Containers in the tests' hosts
-    "docker rmi": "takes a host whose Docker may run containers; its twin for podman is typed",
     # AWS
     ".venv/bin/pip install -r infra/aws/requirements.txt": "changes the tests' own environment",
     "(cd infra/aws && pulumi plugin install)": "downloads the provider for AWS",

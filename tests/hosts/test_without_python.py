@@ -1,5 +1,6 @@
-"""A host whose podman brings Python. The tests follow one another on the same node."""
+"""A host whose podman or Docker brings Python. The tests follow one another on the same node."""
 
+import shlex
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
@@ -18,11 +19,37 @@ def _takes(*programs: str) -> pytest.MarkDecorator:
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900), _takes("podman", "crun")]
 _BUCKET = "photos"
-# For images alone: it runs no container.
-_DOCKER = (
-    "systemd-run --service-type=notify dockerd --data-root=/var/lib/containers/docker "
-    "--bridge=none --iptables=false --ip6tables=false --exec-opt=native.cgroupdriver=cgroupfs"
-)
+# As the machines' podman has them: containers without cgroups and keyrings, and with no capability
+# that the machine lacks. Docker 20.10 asks for all that it knows.
+_DOCKER_RUNTIME = """#!/bin/sh
+have=$(setpriv --dump | sed -n 's/^Capability bounding set: //p')
+fewer='map(select(.[4:] | ascii_downcase | IN($have | split(",")[])))'
+for word; do
+  shift
+  set -- "$@" "$word"
+  if [ "$word" = create ]; then
+    set -- "$@" --no-new-keyring
+    config=$(jq --arg have "$have" ".process.capabilities[] |= $fewer" config.json) || exit
+    printf %s "$config" > config.json
+  fi
+done
+exec crun-here "$@"
+"""
+_DOCKER_UNIT = """[Service]
+Type=notify
+ExecStart=dockerd --data-root=/var/lib/containers/docker --bridge=none --iptables=false \\
+  --ip6tables=false --exec-opt=native.cgroupdriver=cgroupfs \\
+  --add-runtime=here=/usr/local/bin/crun-for-docker --default-runtime=here
+[Install]
+WantedBy=multi-user.target
+"""
+
+
+def _start_docker(deployment: Deployment, address: str) -> None:
+    runtime, unit = "/usr/local/bin/crun-for-docker", "/etc/systemd/system/docker.service"
+    for path, text in ((runtime, _DOCKER_RUNTIME), (unit, _DOCKER_UNIT)):
+        deployment.machines.run(address, f"printf %s {shlex.quote(text)} > {path}")
+    deployment.machines.run(address, f"chmod +x {runtime}; systemctl enable --now docker")
 
 
 @pytest.fixture(scope="module")
@@ -75,7 +102,7 @@ def test_a_newer_python_comes_with_a_newer_image(deployment: Deployment, tmp_pat
     """One that the Docker of another machine has saved."""
     terminal, (address, other, _) = deployment.terminal, deployment.machines.addresses
     save_python(tmp_path / "newer.tar", {"Env": ["NEWER=yes", "PATH=/usr/bin"]})
-    deployment.machines.run(other, _DOCKER)
+    _start_docker(deployment, other)
     terminal.type(f"ssh -F FILE {other} docker load < {tmp_path}/newer.tar")
     terminal.type(f"ssh -F FILE {other} docker save {NAME} > $RUCKET_PYTHON_IMAGE")
 
@@ -96,3 +123,30 @@ def test_nothing_but_the_image_is_left(deployment: Deployment) -> None:
 
     assert machines.run(address, "podman ps --quiet; ls /etc/rucket /opt/rucket || true") == ""
     assert "localhost/rucket-python" in machines.run(address, "podman images")
+
+
+@_takes("docker", "dockerd", "jq")
+def test_docker_runs_the_server_as_podman_does(deployment: Deployment) -> None:
+    """On another host, after the region before has gone; after a power cut as well."""
+    machines, terminal, address = deployment.machines, deployment.terminal, deployment.host["eu-3"]
+    machines.run(address, "rm -f /usr/bin/python3* /usr/bin/podman")
+    _start_docker(deployment, address)
+    whole = deployment.topology()
+    (region,) = whole["regions"]
+    deployment.project.declare({**whole, "regions": [{**region, "nodes": region["nodes"][2:]}]})
+    terminal.type("make up")
+    (client,) = deployment.clients()
+    create_bucket(client, _BUCKET)
+    client.put_object(Bucket=_BUCKET, Key="cat.jpg", Body=bytes(100_000))
+
+    machines.cut_power(address)
+    machines.restart(address)
+
+    wait_for_node(address)
+    assert client.get_object(Bucket=_BUCKET, Key="cat.jpg")["Body"].read() == bytes(100_000)
+    known = machines.run(address, "docker inspect rucket; ps ax")
+    assert '"ReadonlyRootfs": true' in known
+    assert deployment.outputs()["regions"]["eu"]["secret_access_key"] not in known
+    terminal.type("make down")
+    assert machines.run(address, "docker ps --quiet") == ""
+    terminal.type(f"ssh -F FILE {address} docker rmi localhost/rucket-python")

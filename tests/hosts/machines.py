@@ -27,6 +27,8 @@ _START_TIMEOUT_S = 60.0
 _HIDDEN = (
     *("etc/systemd/system", "etc/fstab", "etc/cron.d", "etc/machine-id"),
     *("opt/rucket", "etc/rucket", "var/lib/rucket", "etc/ssh/sshd_config.d"),
+    # Each command by SSH would run them, and might wait for a lock that a power cut has left.
+    *("root/.bashrc", "root/.bash_profile", "root/.bash_login", "root/.profile"),
 )
 _NETWORK_UNIT = """[Unit]
 Before=ssh.service

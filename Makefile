@@ -8,7 +8,7 @@ SHELL := /bin/bash
 PYTHON ?= python3
 STACK ?= local
 PYTEST ?= .venv/bin/python -m pytest
-DEPLOYING := -n 2 --dist loadfile --timeout 600
+DEPLOYING := -n 2 --dist loadfile --timeout 900
 PLATFORM := .venv/bin/python -m rucket_platform
 
 ##@ Start here

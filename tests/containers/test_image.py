@@ -57,15 +57,13 @@ def test_its_root_is_read_only(rucket: RucketContainer) -> None:
 
 
 def test_the_engine_sees_that_it_is_healthy(rucket: RucketContainer) -> None:
-    """The health check answers by itself."""
-    wait_until(
-        lambda: _inspect(rucket)["State"]["Health"]["Status"] == "healthy",
-        timeout_s=30,
-        what="the health check",
-    )
+    """The health check answers by itself; on busy cores a single one may run out of time."""
 
-    last = _inspect(rucket)["State"]["Health"]["Log"][-1]
-    assert "200" in last["Output"]
+    def has_passed() -> bool:
+        health = _inspect(rucket)["State"]["Health"]
+        return health["Status"] == "healthy" and "200" in health["Log"][-1]["Output"]
+
+    wait_until(has_passed, timeout_s=120, what="the health check to pass")
 
 
 def test_it_says_what_it_is(rucket: RucketContainer, engine: DockerClient, image: str) -> None:

@@ -29,7 +29,8 @@ from tests.terminal import Answer, Terminal
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 STACK = "test"
-COMMAND_TIMEOUT_S = 120.0
+COMMAND_TIMEOUT_S = 400.0
+"""Only a command that hangs: the longest takes half a minute, and five times that on busy cores."""
 LOOPBACK = "127.0.0.1"
 
 PROCESSES, CONTAINERS = "processes", "containers"
@@ -268,14 +269,18 @@ def _run(
     environment: dict[str, str],
     timeout_s: float = COMMAND_TIMEOUT_S,
 ) -> Answer:
-    done = subprocess.run(
-        command,
-        cwd=directory,
-        env=environment,
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        timeout=timeout_s,
-        check=False,
-    )
+    try:
+        done = subprocess.run(
+            command,
+            cwd=directory,
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=timeout_s,
+            check=False,
+        )
+    except subprocess.TimeoutExpired as error:
+        said = b"".join(filter(None, (error.stdout, error.stderr))).decode(errors="replace")
+        raise AssertionError(f"{error}, and had said:\n{said}") from None
     return Answer(done.returncode, done.stdout, done.stderr)

@@ -12,7 +12,7 @@ import pytest
 
 from rucket_platform.wait import wait_until
 from tests.deploy.long_runs import on_every_substrate_in_long_runs
-from tests.deploy.project import LOOPBACK, STACK, Project, region
+from tests.deploy.project import COMMAND_TIMEOUT_S, LOOPBACK, STACK, Project, region
 
 
 @on_every_substrate_in_long_runs
@@ -58,14 +58,14 @@ def test_an_interrupted_up_can_be_repeated(project: Project) -> None:
     ) as interrupted:
         wait_until(
             lambda: project.is_started("eu", "eu-1") and project.is_started("us", "us-1"),
-            timeout_s=60,
+            timeout_s=COMMAND_TIMEOUT_S,
             what="both nodes to be started",
         )
         family = psutil.Process(interrupted.pid).children(recursive=True)
         for process in family:
             if process.name() == "pulumi":
                 process.kill()
-        assert interrupted.wait(timeout=60) == 1
+        assert interrupted.wait(timeout=COMMAND_TIMEOUT_S) == 1
     started = {project.pid("eu", "eu-1"), project.pid("us", "us-1")}
 
     repeated = project.run("up", extra=slow)

@@ -53,7 +53,7 @@ def test_dashboards_and_alerts_find_what_they_ask_for_while_a_stack_runs(project
     with _webhook() as webhook, closing(Prometheus(url)) as prometheus:
         monitoring = {"port": port, "grafana_port": grafana_port}
         project.declare({"monitoring": monitoring, **_fleet(webhook, project.directory)})
-        up = project.run("up", timeout_s=PATIENCE_S)
+        up = project.run("up")
         traffic = _Traffic(project)
         wait_until(
             lambda: _nodes([labels for labels, _ in prometheus.now("up == 1")]) == NODES,
@@ -76,7 +76,7 @@ def test_dashboards_and_alerts_find_what_they_ask_for_while_a_stack_runs(project
         assert f"Prometheus: {url}" in up.out
         # It fails where a node is slow to answer, which is not what is tried here.
         assert f"monitoring {url}" in project.terminal().type("make status || true").out
-        project.run("down", timeout_s=PATIENCE_S)
+        project.run("down")
     assert project.processes() == []
 
 

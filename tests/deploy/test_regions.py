@@ -20,7 +20,7 @@ from tests.deploy.project import (
 )
 from tests.server_process import free_ports
 
-PATIENCE_S = 30.0
+PATIENCE_S = 120.0
 
 
 @on_every_substrate

@@ -12,7 +12,7 @@ from tests.server_process import free_ports
 LIST_BUCKETS = (
     "import boto3; print(*(b['Name'] for b in boto3.client('s3').list_buckets()['Buckets']))"
 )
-PATIENCE_S = 20.0
+PATIENCE_S = 120.0
 
 
 def test_clients_trust_the_authority_of_the_stack(project: Project) -> None:

@@ -43,6 +43,8 @@ class Engine:
         self._environment = dict(environment(workspace, tools))
         self._command = automation.PulumiCommand(root=str(tools.directory.parent))
         self._selected: automation.Stack | None = None
+        # `up` ends with them, and asking again takes two more runs of the engine.
+        self._outputs_of_up: automation.OutputMap | None = None
 
     def create_stack(self) -> None:
         """Create the stack's state unless it is there.
@@ -98,7 +100,8 @@ class Engine:
         if not self._is_known():
             return {}
         with _translated():
-            return {name: output.value for name, output in self._stack().outputs().items()}
+            outputs = self._outputs_of_up or self._stack().outputs()
+        return {name: output.value for name, output in outputs.items()}
 
     def resources(self) -> list[dict[str, Any]]:
         """Return the resources as the state records them, secrets in clear."""
@@ -141,6 +144,7 @@ class Engine:
         return None if salt is None else str(salt)
 
     def _work(self, title: str, usually: str, operate: Callable[..., object]) -> int:
+        self._outputs_of_up = None
         if break_stale_locks(self._workspace):
             self._progress.say("the last run was cut off: its lock is removed")
         stack = self._stack()
@@ -154,7 +158,7 @@ class Engine:
         with step as show, without_salt(self._workspace, self._salt), interrupts_deferred():
             display = EngineDisplay(self._progress, show)
             try:
-                operate(
+                result = operate(
                     stack,
                     on_event=display.on_event,
                     on_output=log.write,
@@ -167,6 +171,8 @@ class Engine:
                 raise self._failure(title, error, display.problems) from error
             finally:
                 log.close()
+        if isinstance(result, automation.UpResult):
+            self._outputs_of_up = result.outputs
         return display.change_count
 
     def _failure(

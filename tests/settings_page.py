@@ -321,6 +321,10 @@ def _default(name: str, field: FieldInfo) -> str:
         return "" if field.default_factory else "*required*"
     if isinstance(default, SecretStr):
         default = default.get_secret_value()
+    if isinstance(default, tuple):
+        default = tuple(
+            one.get_secret_value() if isinstance(one, SecretStr) else one for one in default
+        )
     if default is None or default in ("", ()):
         return ""
     if isinstance(default, bool):

@@ -49,6 +49,7 @@ _GEO_SETTINGS = ("regions", "bind", "secret")
 
 SECRET_SETTINGS = (
     *("master_key", "previous_keys", "kms_keys", "token", "sealing_key", "secret", "secret_key"),
+    "peer_keys",
     "headers",  # of `tracing`, with credentials
     "url",  # that of `events` may hold a token
 )

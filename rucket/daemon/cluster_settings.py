@@ -19,7 +19,13 @@ from rucket.cluster.placement import (
 from rucket.cluster.replicated_blobs import Level, Redundancy
 from rucket.daemon.ec2_settings import Ec2Settings
 from rucket.daemon.member_sources import Ec2Source, parse_source
-from rucket.daemon.settings_section import OptionalAddress, Section, SharedSecret
+from rucket.daemon.settings_section import (
+    NO_PEER_KEYS,
+    OptionalAddress,
+    PeerKeys,
+    Section,
+    SharedSecret,
+)
 from rucket.model.bind_address import (
     BindAddress,
     parse_bind_address,
@@ -68,7 +74,10 @@ class ClusterSettings(Section):
             here. Empty: a single server.
         bind: host and port to listen on, if other nodes reach this one at another address.
         secret: cluster secret, at least 32 characters, the same on all nodes (``openssl rand -hex
-            32``). Nodes prove by it that they belong to the cluster.
+            32``). Nodes prove by it that they belong to the cluster. It never changes.
+        peer_keys: keys that nodes need besides `secret`, at least 32 characters each; ``none`` is
+            no key. A node proves its name by the first and accepts all, so that they can be
+            rotated.
         discover: source of nodes, in place of `peers`: ``dns:_rucket._tcp.store.example.com`` (SRV
             records), ``dns:rucket.default.svc.cluster.local:9002`` (a headless service of
             Kubernetes) or ``ec2:TAG=VALUE`` (instances with a tag, see ``cluster.ec2``). The
@@ -107,6 +116,7 @@ class ClusterSettings(Section):
     peers: tuple[Annotated[str, AfterValidator(_member)], ...] = ()
     bind: OptionalAddress = ""
     secret: SharedSecret | None = None
+    peer_keys: PeerKeys = NO_PEER_KEYS
     discover: str = ""
     expect_nodes: int = Field(default=3, ge=NODE_COUNT_MIN, le=NODE_COUNT_MAX)
     discover_timeout_s: float = Field(default=300.0, ge=1, le=86_400)
@@ -168,7 +178,12 @@ class ClusterSettings(Section):
         if self.discover:
             return self  # they aren't known yet
         if not self.peers:
-            if self.node_id or self.bind or self.secret is not None:
+            if (
+                self.node_id
+                or self.bind
+                or self.secret is not None
+                or self.peer_keys != NO_PEER_KEYS
+            ):
                 raise ValueError("peers is missing: it names all nodes of the cluster")
             return self
         names = [peer.partition("=")[0] for peer in self.peers]

@@ -6,7 +6,13 @@ from typing import Annotated, Final, Self
 
 from pydantic import AfterValidator, Field, model_validator
 
-from rucket.daemon.settings_section import OptionalAddress, Section, SharedSecret
+from rucket.daemon.settings_section import (
+    NO_PEER_KEYS,
+    OptionalAddress,
+    PeerKeys,
+    Section,
+    SharedSecret,
+)
 from rucket.model.bind_address import BindAddress, parse_bind_address
 from rucket.model.names import REGION_NAME
 
@@ -32,6 +38,7 @@ class GeoSettings(Section):
             Needed in a cluster.
         secret: secret of the regions, at least 32 characters, the same everywhere (``openssl rand
             -hex 32``). Regions prove their names by it.
+        peer_keys: keys that regions need besides `secret`, as ``cluster.peer_keys``.
         max_bytes_per_s: rate to each other region at most.
         conflict_days: time for which the loser of a conflict is kept, where the bucket has no
             versions.
@@ -40,13 +47,14 @@ class GeoSettings(Section):
     regions: tuple[Annotated[str, AfterValidator(_region)], ...] = ()
     bind: OptionalAddress = ""
     secret: SharedSecret | None = None
+    peer_keys: PeerKeys = NO_PEER_KEYS
     max_bytes_per_s: int = Field(default=128 * 1024 * 1024, ge=1024, le=1 << 40)
     conflict_days: float = Field(default=30.0, gt=0, le=3650)
 
     @model_validator(mode="after")
     def _check_regions(self) -> Self:
         if not self.regions:
-            if self.bind or self.secret is not None:
+            if self.bind or self.secret is not None or self.peer_keys != NO_PEER_KEYS:
                 raise ValueError("regions is missing: it names all regions of the deployment")
             return self
         if self.secret is None:

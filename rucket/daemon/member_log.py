@@ -39,7 +39,8 @@ WHEN_TOLD = SyncStrategy(SyncMode.NEVER)
 def identity_of(cluster: ClusterSettings, clock: Clock) -> MemberIdentity:
     """The identity that this node shows others."""
     assert cluster.secret is not None, "members have one"
-    return MemberIdentity(cluster.node_id, cluster.secret.get_secret_value(), clock)
+    keys = [key.get_secret_value() for key in cluster.peer_keys]
+    return MemberIdentity(cluster.node_id, cluster.secret.get_secret_value(), clock, peer_keys=keys)
 
 
 def addresses_of(cluster: ClusterSettings) -> dict[str, Address]:

@@ -44,7 +44,11 @@ def identity_of_region(settings: Settings) -> MemberIdentity:
     secret = settings.geo.secret
     assert secret is not None, "regions have one"
     return MemberIdentity(
-        settings.server.region, secret.get_secret_value(), SystemClock(), purpose=_PURPOSE
+        settings.server.region,
+        secret.get_secret_value(),
+        SystemClock(),
+        purpose=_PURPOSE,
+        peer_keys=[key.get_secret_value() for key in settings.geo.peer_keys],
     )
 
 

@@ -9,8 +9,10 @@ from pydantic import AfterValidator, BaseModel, ConfigDict, SecretStr, model_val
 
 from rucket.daemon.setting_units import amount
 from rucket.model.bind_address import parse_bind_address
+from rucket.net.member_identity import NO_PEER_KEY
 
 _SECRET_LENGTH_MIN: Final = 32
+_PEER_KEY_COUNT_MAX: Final = 4
 
 
 class Section(BaseModel):
@@ -41,6 +43,26 @@ def _check_length(secret: SecretStr) -> SecretStr:
 
 SharedSecret = Annotated[SecretStr, AfterValidator(_check_length)]
 """Servers know each other by it."""
+
+
+def _check_peer_keys(keys: tuple[SecretStr, ...]) -> tuple[SecretStr, ...]:
+    if not 1 <= len(keys) <= _PEER_KEY_COUNT_MAX:
+        raise ValueError(
+            f"the list has {len(keys)} keys; it needs 1 to {_PEER_KEY_COUNT_MAX}, or leave it out"
+        )
+    for number, key in enumerate(keys, 1):
+        if len(key) < _SECRET_LENGTH_MIN and key.get_secret_value() != NO_PEER_KEY:
+            raise ValueError(
+                f"key {number} has {len(key)} characters; it needs {_SECRET_LENGTH_MIN} "
+                f'(openssl rand -hex 32), or is "{NO_PEER_KEY}"'
+            )
+    return keys
+
+
+PeerKeys = Annotated[tuple[SecretStr, ...], AfterValidator(_check_peer_keys)]
+"""The part of servers' proof to each other that can be replaced while they run."""
+
+NO_PEER_KEYS: Final = (SecretStr(NO_PEER_KEY),)
 
 
 def _read_address(text: str) -> str:

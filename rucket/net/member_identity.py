@@ -3,6 +3,9 @@
 All members derive the same certificate authority from `cluster.secret`. At each start a member
 makes a new key and has that authority vouch for its name; neither key nor certificate is a file.
 
+A peer key makes another authority of the same secret. A member is vouched for by that of its first
+key and trusts those of all, so that a key is replaced one node at a time, as in Consul's keyring.
+
 The authority's signature is shown to whoever connects, and secrets can be tried out on it. So the
 secret has to be random, not thought up. Sources: RFC 5869 (HKDF), RFC 8410 (Ed25519 in X.509).
 """
@@ -24,6 +27,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from rucket.observe.memory_file import create_memory_file
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from rucket.ports.clock import Clock
 
 CLOCKS_APART_DAYS_MAX: Final = 365
@@ -31,6 +36,9 @@ CLOCKS_APART_DAYS_MAX: Final = 365
 
 RUNNING_DAYS_MAX: Final = 10 * 365
 """A member that has run for longer has to be started again; less by what clocks are apart."""
+
+NO_PEER_KEY: Final = "none"
+"""In place of a peer key: the secret alone."""
 
 _KEY_SIZE_BYTES: Final = 32
 _DOMAIN: Final = ".members.rucket"
@@ -64,6 +72,7 @@ class MemberIdentity:
     Args:
         clock: says from when to when the certificate is valid.
         purpose: those with another one don't know each other, though the secret be the same.
+        peer_keys: the first one proves this member's name; others may prove theirs by any.
 
     Attributes:
         name: the member's.
@@ -71,25 +80,39 @@ class MemberIdentity:
         client: for connecting to others, with `server_name` as `server_hostname`.
     """
 
-    def __init__(self, name: str, secret: str, clock: Clock, purpose: str = "cluster") -> None:
+    def __init__(
+        self,
+        name: str,
+        secret: str,
+        clock: Clock,
+        purpose: str = "cluster",
+        *,
+        peer_keys: Sequence[str] = (NO_PEER_KEY,),
+    ) -> None:
         self.name = name
-        authority_key = Ed25519PrivateKey.from_private_bytes(
-            _derive(secret, f"rucket {purpose} certificate authority v1")
-        )
+        authority_keys = [_authority_key(secret, purpose, peer_key) for peer_key in peer_keys]
         now = _EPOCH + dt.timedelta(milliseconds=clock.wall_ms())
         key = Ed25519PrivateKey.generate()
-        authority = _authority_certificate(authority_key)
+        trusted = b"".join(_authority_certificate(one).public_bytes(_PEM) for one in authority_keys)
         shown = key.private_bytes(
             _PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-        ) + _member_certificate(name, key, authority_key, now).public_bytes(_PEM)
-        self.server = _context(ssl.PROTOCOL_TLS_SERVER, authority, shown)
+        ) + _member_certificate(name, key, authority_keys[0], now).public_bytes(_PEM)
+        self.server = _context(ssl.PROTOCOL_TLS_SERVER, trusted, shown)
         self.server.num_tickets = 0  # each connection proves anew who is there
-        self.client = _context(ssl.PROTOCOL_TLS_CLIENT, authority, shown)
+        self.client = _context(ssl.PROTOCOL_TLS_CLIENT, trusted, shown)
 
 
-def _derive(secret: str, info: str) -> bytes:
-    derivation = HKDF(algorithm=SHA256(), length=_KEY_SIZE_BYTES, salt=None, info=info.encode())
+def _derive(secret: str, info: str, salt: bytes | None = None) -> bytes:
+    derivation = HKDF(algorithm=SHA256(), length=_KEY_SIZE_BYTES, salt=salt, info=info.encode())
     return derivation.derive(secret.encode())
+
+
+def _authority_key(secret: str, purpose: str, peer_key: str) -> Ed25519PrivateKey:
+    """Of the secret as well: a node with another secret would seal under another key."""
+    salt = None if peer_key == NO_PEER_KEY else peer_key.encode()
+    return Ed25519PrivateKey.from_private_bytes(
+        _derive(secret, f"rucket {purpose} certificate authority v1", salt)
+    )
 
 
 def _authority_certificate(authority_key: Ed25519PrivateKey) -> x509.Certificate:
@@ -148,11 +171,11 @@ def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
     )
 
 
-def _context(protocol: int, authority: x509.Certificate, shown: bytes) -> ssl.SSLContext:
+def _context(protocol: int, trusted: bytes, shown: bytes) -> ssl.SSLContext:
     context = ssl.SSLContext(protocol)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.verify_mode = ssl.CERT_REQUIRED
-    context.load_verify_locations(cadata=authority.public_bytes(_PEM).decode())
+    context.load_verify_locations(cadata=trusted.decode())
     # It reads files only, and a secret must not lie on a disk.
     descriptor = create_memory_file("member")
     try:

@@ -265,7 +265,7 @@ class MemberListener(Listener):
         except TimeoutError:
             raise
         except OSError as error:
-            why = f"it has another cluster.secret, or its log says why ({error})"
+            why = f"it has another cluster.secret or peer key, or its log says why ({error})"
             raise _RefusedError(Refusal.WRONG_SECRET, why) from error
         if member not in self._sockets.addresses:
             why = f"{member} isn't a node of this cluster: it has left, or never joined"

@@ -200,7 +200,8 @@ class RegionClient(OtherRegion):
             raise RegionRefusesError(
                 f"the server at {node.host_header} isn't region {self._name} of this "
                 f"deployment, or its certificate has expired ({_cause(error)}): geo.secret has to "
-                "be the same everywhere, and clocks less than a year apart"
+                "be the same everywhere, each first key of geo.peer_keys in the others' lists, "
+                "and clocks less than a year apart"
             ) from error
 
 

@@ -22,6 +22,7 @@ _TELLING_NAMES: Final = (
     "sealing_key",
     "master_key",
     "previous_keys",
+    "peer_keys",
     "private_key",
 )
 _TELLING_PARAMETERS: Final = ("signature", "security-token", "customer-key", "password", "secret")

@@ -12,14 +12,17 @@ import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 from mypy_boto3_s3 import S3Client
 
+from rucket_platform.wait import wait_until
 from tests.deploy.long_runs import on_every_substrate_in_long_runs
 from tests.deploy.project import (
     STACK,
     Project,
     on_every_substrate,
+    region,
     region_of_three,
     s3_client,
 )
+from tests.server_process import free_ports
 
 NAMES = ("home-1", "home-2", "home-3")
 
@@ -194,6 +197,46 @@ def test_new_settings_interrupt_nobody(project: Project) -> None:
         pages = client.get_paginator("list_objects_v2").paginate(Bucket="photos")
         keys = {item["Key"] for page in pages for item in page.get("Contents", [])}
         assert set(written) <= keys
+
+
+@pytest.mark.long
+def test_peer_keys_are_rotated_while_clients_write(project: Project) -> None:
+    """Those of nodes and of regions; a step that is left out stops `up` at the first node."""
+    home = region_of_three("home", buckets=[{"name": "photos", "force_destroy": True}])
+    away = region("away")
+    for node in home["nodes"] + away["nodes"]:
+        (node["geo_port"],) = free_ports(1)
+    key = "fedcba9876543210" * 2
+
+    def up(of_nodes: list[str], of_regions: list[str], expect: int = 0, **more: Any) -> str:
+        home["settings"]["cluster"] = {"peer_keys": of_nodes}
+        home["settings"]["geo"] = away["settings"]["geo"] = {"peer_keys": of_regions}
+        project.declare({"replicate": True, "data": "delete", "regions": [home, away], **more})
+        for number, section in ((0, "cluster"), (0, "geo"), (1, "geo")):
+            keys = of_nodes if section == "cluster" else of_regions
+            if key in keys:
+                settings = f"rucket:topology.regions[{number}].settings"
+                path = f"{settings}.{section}.peer_keys[{keys.index(key)}]"
+                project.pulumi("config", "set", "--secret", "--path", path, key)
+        return project.run("up", expect=expect).all
+
+    said = [up(["none"], ["none"])]
+    with _writing(_clients(project)) as written:
+        said += [up(keys, keys) for keys in (["none", key], [key, "none"], [key])]
+    in_away = project.s3("away")
+    wait_until(
+        lambda: in_away.list_objects_v2(Bucket="photos", Prefix=written[-1])["KeyCount"] > 0,
+        timeout_s=60,
+        what="the last object to reach the other region",
+    )
+    clients = _clients(project)
+    refused = up(["none"], [key], start_timeout_s=15, expect=1)
+    _put(clients, "afterwards", b"miaow")
+
+    assert "peer key" in refused
+    assert refused.count("goes on as it was") == 2
+    state = project.state / "pulumi/state/.pulumi/stacks/rucket" / f"{STACK}.json"
+    assert not any(key in text for text in (*said, refused, state.read_text()))
 
 
 def _clients(project: Project) -> list[S3Client]:

@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import http.client
 import ssl
+from itertools import pairwise
 from typing import TYPE_CHECKING
 
 import pytest
 
 from rucket.net.member_identity import (
     CLOCKS_APART_DAYS_MAX,
+    NO_PEER_KEY,
     MemberIdentity,
     derive_key,
     peer_name,
@@ -23,6 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 SECRET = "0123456789abcdef" * 2
+KEY, NEXT_KEY = "fedcba9876543210" * 2, "00112233445566778899aabbccddeeff"
 DAY_MS = 24 * 60 * 60 * 1000
 
 
@@ -93,6 +96,39 @@ def test_who_cannot_be_the_member_is_refused(
     """Before anything is said."""
     with pytest.raises(ssl.SSLCertVerificationError, match=message):
         _shake_hands(_identity("a"), server(), "b")
+
+
+def _with_keys(name: str, keys: list[str], secret: str = SECRET) -> MemberIdentity:
+    return MemberIdentity(name, secret, SystemClock(), peer_keys=keys)
+
+
+@pytest.mark.parametrize(("old", "new"), [(NO_PEER_KEY, KEY), (KEY, NEXT_KEY)])
+def test_members_one_step_of_a_rotation_apart_know_each_other(old: str, new: str) -> None:
+    """Whichever of them connects."""
+    for before, after in pairwise([[old], [old, new], [new, old], [new]]):
+        for here, there in ((before, after), (after, before), (after, after)):
+            ends = _shake_hands(_with_keys("a", here), _with_keys("b", there), "b")
+
+            assert [peer_name(end) for end in ends] == ["b", "a"]
+
+
+@pytest.mark.parametrize(
+    ("keys", "secret"),
+    [([NO_PEER_KEY], SECRET), ([NEXT_KEY, KEY], SECRET), ([KEY], "another secret" * 3)],
+    ids=["secret alone", "key that was taken out", "key alone"],
+)
+def test_a_member_needs_both_the_secret_and_a_peer_key_of_the_list(
+    keys: list[str], secret: str
+) -> None:
+    """Each alone is refused, as a client and as a server."""
+    member, other = _with_keys("a", [KEY]), _with_keys("b", keys, secret)
+    other.client.check_hostname = False
+    other.client.verify_mode = ssl.CERT_NONE  # so that it is the member that refuses
+
+    with pytest.raises(ssl.SSLCertVerificationError):
+        _shake_hands(other, member, "a")
+    with pytest.raises(ssl.SSLCertVerificationError):
+        _shake_hands(member, other, "b")
 
 
 class _HttpOfMember(http.client.HTTPConnection):

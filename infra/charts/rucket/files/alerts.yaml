@@ -204,7 +204,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Connections to node {{ $labels.node }} of region {{ $labels.region }} are refused ({{ $labels.reason }})
-          description: cluster.secret or cluster.peers of two nodes differ, or another program uses the port. The server's log has its address.
+          description: cluster.secret, cluster.peer_keys or cluster.peers of two nodes differ, or another program uses the port. The server's log has its address.
           runbook: docs/operations/troubleshooting.md#it-runs-and-says
       - alert: RucketReplicasMissing
         expr: sum by (region) (rucket_repair_missing_blobs) > 0

@@ -156,4 +156,4 @@ def test_status_has_each_region_while_one_kubernetes_is_away(helm: Path) -> None
     eu, us = look_at_nodes(releases, FakeSubstrate())
 
     assert (eu.status, us.status) == (NodeStatus.RUNNING, NodeStatus.UNREACHABLE)
-    assert "of other: kubernetes cluster unreachable" in us.data_dir
+    assert "of other: kubernetes cluster unreachable" in us.failure

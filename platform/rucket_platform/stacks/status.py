@@ -41,8 +41,8 @@ class NodeView:
     """One line of the table: a node, or all pods of a region in Kubernetes.
 
     Attributes:
-        data_dir: Or why the Kubernetes of the pods doesn't answer.
         used_bytes: None where nobody knows.
+        failure: The reason why the Kubernetes of the pods doesn't answer.
     """
 
     region: str
@@ -54,6 +54,7 @@ class NodeView:
     data_dir: str
     used_bytes: int | None
     role: str = ""
+    failure: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,7 +140,7 @@ def table_of(nodes: Iterable[NodeView]) -> Table:
             node.version,
             node.endpoint,
             "-" if node.used_bytes is None else size_text(node.used_bytes),
-            escape(node.data_dir),
+            escape(node.failure or node.data_dir),
         )
     return table
 
@@ -177,9 +178,9 @@ def _look_at_host(outputs: Mapping[str, Any]) -> NodeView:
 def _look_at_release(outputs: Mapping[str, Any]) -> NodeView:
     plan = release_plan(outputs)
     try:
-        status, place = HelmReleases().status(plan), f"namespace {plan.namespace}"
+        status, failure = HelmReleases().status(plan), ""
     except SubstrateError as error:
-        status, place = NodeStatus.UNREACHABLE, str(error)
+        status, failure = NodeStatus.UNREACHABLE, str(error)
     return NodeView(
         region=plan.name,
         node=f"{plan.values['replicaCount']} pods",
@@ -187,8 +188,9 @@ def _look_at_release(outputs: Mapping[str, Any]) -> NodeView:
         pid=None,
         version=str(plan.values["image"]["tag"]),
         endpoint=str(outputs["endpoint"]),
-        data_dir=place,
+        data_dir=f"namespace {plan.namespace}",
         used_bytes=None,
+        failure=failure,
     )
 
 

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 OLDEST: Final = 2
 """Of a log that says nothing of it."""
 
-NEWEST: Final = 3
+NEWEST: Final = 4
 """The one that this release knows, and all before it. Raised once by every release that has new
 rules, or stores something which the one before doesn't know, or would drop: a table, a command, a
 field. It is the format_version of the data directory, too.

@@ -12,12 +12,19 @@ from typing import TYPE_CHECKING
 import pytest
 
 import rucket
-from rucket.state.cluster_version import NEWEST, OLDEST
+from rucket.state.cluster_version import NEWEST
 from rucket_platform.stacks.outputs import RegionOutputs
 from rucket_platform.stacks.upgrades import finish_upgrades, unfinished_regions
 from tests.forked_rucket import run_rucket
 from tests.functional.test_cluster import NAMES, Cluster, await_that, client_of
-from tests.functional.test_rolling_upgrade import SIZES, Writer, check_objects, unpack_release
+from tests.functional.test_rolling_upgrade import (
+    SIZES,
+    VERSION_BEFORE,
+    Writer,
+    await_version_before,
+    check_objects,
+    unpack_release,
+)
 from tests.server_process import ROOT, RucketProcess, ServerProcessError
 
 if TYPE_CHECKING:
@@ -46,7 +53,7 @@ def next_release(tmp_path_factory: pytest.TempPathFactory) -> Path:
     shutil.copytree(source, directory / "rucket")  # with its bytecode, which takes seconds to make
     for module, before, after in (
         ("state/cluster_version.py", f"NEWEST: Final = {NEWEST}", f"NEWEST: Final = {NEWEST + 1}"),
-        ("ports/index.py", "    REGISTERS = 22\n", "    REGISTERS = 22\n    PLANTED = 23\n"),
+        ("ports/index.py", "    REGISTERS = 22\n", "    REGISTERS = 22\n    PLANTED = 99\n"),
     ):
         path = directory / "rucket" / module
         text = path.read_text()
@@ -143,6 +150,7 @@ def test_a_cluster_goes_back_to_the_release_before_until_its_upgrade_is_finished
         run_release(server, release_before)
     with ExitStack() as stack:
         cluster.start(stack)
+        await_version_before(cluster)
         cluster.client("one").create_bucket(Bucket="shared")
         with Writer(cluster) as writer:
             for name in NAMES[:2]:
@@ -156,7 +164,7 @@ def test_a_cluster_goes_back_to_the_release_before_until_its_upgrade_is_finished
             restart("three", None, is_emptied=True)
             can_be_finished = "not finished: rucket cluster finish-upgrade finishes it"
             await_that(lambda: cluster.view("one")["upgrade"] == can_be_finished, "none is")
-            assert cluster.view("one")["cluster_version"] == OLDEST
+            assert cluster.view("one")["cluster_version"] == VERSION_BEFORE
             for name in NAMES:
                 restart(name, release_before)
         assert writer.failed == []

@@ -14,14 +14,17 @@ from typing import TYPE_CHECKING, Any, Self
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
-from rucket.state.cluster_version import NEWEST, OLDEST
+from rucket.state.cluster_version import NEWEST
 from tests.functional.test_cluster import NAMES, Cluster, await_that
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-BEFORE = "363736f"
+BEFORE = "503679c"
 """The commit that was released before this one."""
+
+VERSION_BEFORE = 3
+"""The newest cluster version of that release."""
 
 SIZES = (10, 20_000, 1_200_000)
 PAUSE_S = 0.02  # a writer that never pauses takes the CPU time that restarted nodes need
@@ -34,6 +37,14 @@ def unpack_release(directory: Path) -> None:
         ["git", "-C", root, "archive", BEFORE, "rucket"], capture_output=True, check=True
     )
     subprocess.run(["tar", "-x", "-C", directory], input=packed.stdout, check=True)
+
+
+def await_version_before(cluster: Cluster) -> None:
+    """Waits until a new cluster of the previous release has raised its cluster version."""
+    await_that(
+        lambda: {cluster.view(name)["cluster_version"] for name in NAMES} == {VERSION_BEFORE},
+        "the previous release has raised the cluster version",
+    )
 
 
 @pytest.fixture(scope="module")
@@ -53,6 +64,7 @@ def cluster(tmp_path: Path, release_before: Path) -> Iterator[Cluster]:
         server.environment["PYTHONPATH"] = str(release_before)
     with ExitStack() as stack:
         cluster.start(stack)
+        await_version_before(cluster)
         cluster.client("one").create_bucket(Bucket="shared")
         yield cluster
 
@@ -126,7 +138,7 @@ def test_no_write_is_lost_or_refused_while_nodes_of_two_releases_work_together(
             server.start()
             await_that(lambda name=name: cluster.view(name)["is_ready"], f"{name} follows")
             if name != NAMES[-1]:
-                assert cluster.view(name)["cluster_version"] == OLDEST
+                assert cluster.view(name)["cluster_version"] == VERSION_BEFORE
         await_that(
             lambda: {cluster.view(name)["cluster_version"] for name in NAMES} == {NEWEST},
             "the cluster version goes up",

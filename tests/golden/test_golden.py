@@ -53,6 +53,17 @@ _ROWS: dict[str, tuple[Any, int]] = {
 }
 """The codec of each kind of row, and how many fields its first version had."""
 
+_RELEASED_ROWS: dict[str, Any] = {name: codec for name, (codec, _) in _ROWS.items()} | {
+    "row-agreed-placement": rows.AGREED_PLACEMENT,
+    "row-conflict": rows.CONFLICT,
+    "row-region-node": rows.REGION_NODE,
+    "row-region-node-out": rows.REGION_NODE,
+    "row-register": rows.REGISTER,
+    "row-stream-position": rows.STREAM_POSITION,
+    "row-tombstone": rows.TOMBSTONE,
+}
+"""The codec of each kind of row that a released version wrote."""
+
 
 @pytest.mark.parametrize("name", sorted(golden_bytes()))
 def test_what_is_written_now_is_what_was_written_then(name: str) -> None:
@@ -215,7 +226,7 @@ def _records(name: str, data: bytes) -> list[tuple[bytes, bytes]]:
         return [(payload[1:], encode_command(decode_command(payload))[1:]) for payload in commands]
     if name.startswith("outcome-"):
         return [(data, encode_outcome(decode_outcome(data)))]
-    codec, _ = _ROWS[name.partition(".")[0]]
+    codec = _RELEASED_ROWS[name.partition(".")[0]]
     return [(data[1:], codec.encode(codec.decode(data))[1:])]
 
 

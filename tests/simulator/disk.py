@@ -69,6 +69,8 @@ class SimulatedDevice:
 
     Attributes:
         crash_point: called before every operation, with its name; may kill processes.
+        on_change: called with a path after its file was written, linked, replaced or removed.
+        on_power_cut: called after a power cut has discarded unsynced data.
         capacity_bytes: room for all files together, for now.
         capacity_bytes_whole: what it is when nobody makes it less.
     """
@@ -82,6 +84,8 @@ class SimulatedDevice:
         self.faults = DiskFaults()
         self.capacity_bytes = self.capacity_bytes_whole = CAPACITY_BYTES
         self.crash_point: Callable[[str], None] = _no_crash
+        self.on_change: Callable[[str], None] = lambda _: None
+        self.on_power_cut: Callable[[], None] = lambda: None
         self.operation_count = 0
         self._used_pages = 0
         self._inode_count = 0
@@ -99,6 +103,7 @@ class SimulatedDevice:
             inodes[number].contents.lose_unsynced(self.random)
             inodes[number].open_count = 0
         self._used_pages = sum(len(inode.contents.allocated_pages) for inode in inodes.values())
+        self.on_power_cut()
 
     def copy_onto(self, other: SimulatedDevice) -> None:
         """Has another device, which is empty, hold the same files, durably."""
@@ -185,6 +190,7 @@ class SimulatedFile:
             self._write_partly(offset, data)
             raise
         contents.write(offset, data)
+        self._device.on_change(self._path)
 
     def _write_partly(self, offset: int, data: bytes) -> None:
         data = data[: self._device.random.randrange(len(data) + 1)]
@@ -192,6 +198,7 @@ class SimulatedFile:
         if len(missing) * PAGE_SIZE_BYTES <= self._device.free_bytes():
             self._device.take_room(self._inode, missing, self._path)
             self._inode.contents.write(offset, data)
+            self._device.on_change(self._path)
 
     def read_at(self, offset: int, size_bytes: int) -> bytes:
         """See `File.read_at`."""
@@ -247,6 +254,7 @@ class SimulatedFile:
         self._disk.check_new(path)
         self._device.names.change((path, self._inode))
         self._path = path
+        self._device.on_change(path)
 
     def close(self) -> None:
         """See `File.close`."""
@@ -326,6 +334,8 @@ class SimulatedDisk:
         self.device.names.change((source, None), (target, inode))
         if replaced is not None:
             self.device.give_back_if_unused(replaced)
+        self.device.on_change(target)
+        self.device.on_change(source)
 
     def remove(self, path: str) -> None:
         """See `Disk.remove`."""
@@ -333,6 +343,7 @@ class SimulatedDisk:
         inode = self._find(path)
         self.device.names.change((path, None))
         self.device.give_back_if_unused(inode)
+        self.device.on_change(path)
 
     def modified_ms(self, path: str) -> int:
         """See `Disk.modified_ms`."""

@@ -71,12 +71,14 @@ class SimulatedIndexFile:
     Attributes:
         crash_point: called before and after every commit and before every sync; may kill
             processes.
+        on_commit: called after every commit, before any process can read its rows.
     """
 
     def __init__(self, scheduler: Scheduler, name: str = "index") -> None:
         self.scheduler = scheduler
         self.name = name
         self.crash_point: Callable[[str], None] = _no_crash
+        self.on_commit: Callable[[], None] = lambda: None
         self.tables = {table: _Rows([], {}) for table in Table}
         self.is_being_written = False
         self.commit_count = 0
@@ -94,6 +96,7 @@ class SimulatedIndexFile:
             (table, key, self._set(table, key, value)) for (table, key), value in changes.items()
         ]
         self._undo.append(undo)
+        self.on_commit()
 
     def _set(self, table: Table, key: bytes, value: _Value | None) -> _Value | None:
         rows = self.tables[table]

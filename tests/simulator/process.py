@@ -28,11 +28,14 @@ class Process:
         dropped_tasks: those that were there when the process was killed; kept, never resumed.
         failure: raises what an essential task has raised, which the process doesn't survive. Where
             nobody awaits it, the run fails.
+        deferred: the tasks and timers that became due while the process was paused, in order.
     """
 
     def __init__(self, scheduler: Scheduler, name: str) -> None:
         self.name = name
         self.alive = True
+        self.is_paused = False
+        self.deferred: list[Callable[[], None]] = []
         self.scheduler = scheduler
         self.tasks: dict[int, SimulatedTask[Any]] = {}
         self.dropped_tasks: list[SimulatedTask[Any]] = []
@@ -60,6 +63,22 @@ class Process:
         """
         if not self.alive:
             raise ProcessKilled(self.name)
+
+    def pause(self) -> None:
+        """Stops the process, like SIGSTOP. Its connections stay open and its clocks advance."""
+        self.scheduler.trace.add(self.scheduler.now_s, self.name, "is paused")
+        self.is_paused = True
+
+    def resume(self) -> None:
+        """Continues a paused process, like SIGCONT."""
+
+        def catch_up() -> None:
+            self.is_paused = False
+            while self.deferred and self.alive:
+                self.deferred.pop(0)()
+
+        self.scheduler.trace.add(self.scheduler.now_s, self.name, "is resumed")
+        self.scheduler.call_later(0.0, catch_up)  # Timers must not fire inside the calling task.
 
     def kill(self) -> None:
         """Ends the process at once: nothing of it runs any more."""

@@ -172,6 +172,7 @@ class Scheduler:
         self.random = self.random_stream("scheduler")
         self.now_s = 0.0
         self.turn_count = 0
+        self.turn_count_max = TURN_COUNT_MAX
         self.current_process: Process | None = None
         self.current_task: SimulatedTask[Any] | None = None
         self.processes: list[Process] = []
@@ -253,8 +254,10 @@ class Scheduler:
 
     def _turn(self) -> None:
         self.turn_count += 1
-        if self.turn_count > TURN_COUNT_MAX:
-            raise LivelockError(f"no end after {TURN_COUNT_MAX} turns; ready: {self._ready[:5]}")
+        if self.turn_count > self.turn_count_max:
+            raise LivelockError(
+                f"no end after {self.turn_count_max} turns; ready: {self._ready[:5]}"
+            )
         if self._ready:
             self._run_one_task()
         elif self._timers:
@@ -267,6 +270,9 @@ class Scheduler:
         self._ready[place], self._ready[-1] = self._ready[-1], self._ready[place]
         task = self._ready.pop()
         if not task.process.alive:
+            return
+        if task.process.is_paused:
+            task.process.deferred.append(lambda: self.make_ready(task))
             return
         self.trace.add(self.now_s, task.name, "runs")
         self.current_task, self.current_process = task, task.process
@@ -305,7 +311,10 @@ class Scheduler:
         if timer.cancelled or (timer.process is not None and not timer.process.alive):
             return
         self.now_s = when
-        timer.due()
+        if timer.process is not None and timer.process.is_paused:
+            timer.process.deferred.append(lambda: None if timer.cancelled else timer.due())
+        else:
+            timer.due()
 
     def check_failures(self, process: Process | None = None) -> None:
         """Fails the run if a task (of `process`) has ended with an exception nobody awaited."""

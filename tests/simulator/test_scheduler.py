@@ -289,3 +289,26 @@ def test_ports_of_a_killed_process_refuse() -> None:
 
     with pytest.raises(ProcessKilled):
         SimulatedTasks(victim).promise()
+
+
+def test_a_paused_process_runs_nothing_until_it_is_resumed() -> None:
+    """Its timers fire late, in their original order."""
+    run = Run()
+    other = Process(run.scheduler, "other")
+    fired: list[tuple[str, float]] = []
+
+    async def note() -> None:
+        fired.append(("task", run.scheduler.now_s))
+
+    async def main() -> None:
+        other.pause()
+        SimulatedTasks(other).spawn(note(), "task")
+        run.scheduler.call_later(2.0, lambda: fired.append(("second", run.scheduler.now_s)), other)
+        run.scheduler.call_later(1.0, lambda: fired.append(("first", run.scheduler.now_s)), other)
+        await run.tasks.sleep(5.0)
+        other.resume()
+        await run.tasks.sleep(1.0)
+
+    run.run(main())
+
+    assert fired == [("first", 5.0), ("second", 5.0), ("task", 5.0)]

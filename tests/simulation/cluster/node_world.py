@@ -25,6 +25,7 @@ from rucket.daemon.nodes_out import decide_who_is_out
 from rucket.daemon.version_raising import NodeOfCluster, raise_with_others
 from rucket.jobs.checkpoints import Checkpointing
 from rucket.jobs.compaction import PacedCompaction, named_blobs
+from rucket.jobs.garbage import orphans_job
 from rucket.jobs.refitting import Refitting
 from rucket.model.errors import StorageFullError
 from rucket.net.commit_server import CommitServer
@@ -40,11 +41,13 @@ from rucket.store.sync_strategy import SyncMode, SyncStrategy
 from rucket.store.wal.reader import log_bytes_after
 from rucket.store.wal.tail import LogTail
 from rucket.store.wal.wal import Wal
+from tests.simulation.cluster.limits import OUT_AFTER_S
 from tests.simulation.cluster.ways import Ways
 from tests.simulation.consensus.cluster import MemberNetwork
 from tests.simulation.event_witness import WitnessedLog
 from tests.simulation.jobs import run_jobs
 from tests.simulation.world import LOG_DIRECTORY, NODE_ENDPOINT, World
+from tests.simulator.breakable_disk import BreakableDisk
 from tests.simulator.machine import SimulatedMachine
 from tests.simulator.process import Process, SimulatedRandom, SimulatedTasks
 from tests.simulator.threads import SimulatedThreads
@@ -64,7 +67,6 @@ JOURNAL = "/data/consensus"
 CHECKPOINTS = "/data/checkpoints"
 PLACES = SeedPlaces("/data/seed", CHECKPOINTS, LOG_DIRECTORY)
 _LEASES = "/data/run/leases"
-_LEASE_S_MAX = 10.0
 _BACKLOG_BYTES_MAX = 256 * 1024
 _STREAM_BACKLOG_BYTES_MAX = 1024**4
 _CLOCK_STEP_MS_MAX = 200
@@ -72,7 +74,6 @@ _COPYING_BYTES_PER_S = 64 * 1024 * 1024
 _REST_S = 0.5
 _CHECKPOINT_INTERVAL_S = 2.0
 _RETRY_S = 0.5
-_OUT_AFTER_S = 5.0
 
 
 class RepairCounts:
@@ -125,6 +126,21 @@ class RepairCounts:
         """See `CheckpointMetrics.failed`."""
 
 
+class _SparseDisk(BreakableDisk):
+    """Omits the empty fan-out directories from listings, which made up a sixth of a run's cost."""
+
+    def __init__(self, world: World, process: Process) -> None:
+        super().__init__(world.machine.device.attach(process), world.device_faults)
+        self._names = world.machine.device.names
+
+    def list_directory(self, path: str) -> list[str]:
+        """See `Disk.list_directory`."""
+        names = super().list_directory(path)
+        if path.endswith("/files"):
+            return [name for name in names if self._names.list_directory(f"{path}/{name}")]
+        return names
+
+
 def address_of(name: str) -> str:
     """Where a node is said to be; names lead to it all the same."""
     return f"10.0.0.{ord(name[0])}:9002"
@@ -145,6 +161,7 @@ class NodeWorld(World):
         self.cluster = cluster
         self.name = name
         self.repair = RepairCounts()
+        self._lease_s = cluster.reader_lease_s
         self.log: ReplicatedLog | None = None
         self._disk_count = self._onlooker_count = 0
         self._members: dict[Process, Members] = {}
@@ -168,6 +185,9 @@ class NodeWorld(World):
         before = self.machine.start_count if self._disk_count > 1 else 0
         name = f"{name}.{self._disk_count}"
         return SimulatedMachine(self.scheduler, name, _CLOCK_STEP_MS_MAX, before)
+
+    def _disk(self, process: Process) -> BreakableDisk:
+        return _SparseDisk(self, process)
 
     def prepare_disk(self) -> None:
         """See `World.prepare_disk`."""
@@ -314,7 +334,7 @@ class NodeWorld(World):
         served = self.serving_blobs()
         assert served is not None, "it has just answered"
         process, _ = served
-        leases = LeaseFiles(self._disk(process), _LEASES, self.machine.clock, _LEASE_S_MAX)
+        leases = LeaseFiles(self._disk(process), _LEASES, self.machine.clock, self._lease_s)
         index = self.machine.index_file.open(process)
         return floor_of_member(index, leases.lowest_floor_hlc, SimulatedThreads(process))()
 
@@ -355,11 +375,12 @@ class NodeWorld(World):
             self._unfailing(self._checkpoints(gateway, process)),
             keeping.job(JobName.REPAIR, _RETRY_S),
             refitting.job(),
+            orphans_job(gateway),
         ]
         run_jobs(gateway, jobs)
         spawn = gateway.tasks.spawn_essential
         spawn(current_index.watch(), "current index")
-        absences = Absences(_OUT_AFTER_S, 1.0)
+        absences = Absences(OUT_AFTER_S, 1.0)
         deciding = decide_who_is_out(gateway, gateway.index, members, absences, lambda: Room(0, 1))
         spawn(deciding, "nodes out")
         spawn(
@@ -368,9 +389,9 @@ class NodeWorld(World):
         )
 
     def _floors(self, process: Process) -> Callable[[], int | None]:
-        leases = LeaseFiles(self._disk(process), _LEASES, self.machine.clock, _LEASE_S_MAX)
+        leases = LeaseFiles(self._disk(process), _LEASES, self.machine.clock, self._lease_s)
         members = self.members_of(process)
-        return floor_of_all(leases.lowest_floor_hlc, members, self.machine.clock, _LEASE_S_MAX)
+        return floor_of_all(leases.lowest_floor_hlc, members, self.machine.clock, self._lease_s)
 
     def _checkpoints(self, gateway: Gateway, process: Process) -> Job:
         """A checkpoint is due whenever there is news."""

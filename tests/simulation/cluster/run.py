@@ -11,18 +11,14 @@ from __future__ import annotations
 
 import random
 from collections import Counter
-from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
-from rucket.cluster import catching_up, excess_copies, replica_repair, stored_journal
-from rucket.cluster.consensus import journal
 from rucket.cluster.consensus.engine import prepare
 from rucket.cluster.replicated_blobs import Redundancy
-from rucket.daemon import current_index
-from rucket.jobs import refitting
 from rucket.jobs.event_delivery import STREAM
 from rucket.model.errors import InvalidRequest, NoSuchNode, OperatingError, RegionNeedsNode
 from rucket.model.records import NodeState
@@ -34,6 +30,7 @@ from rucket.state.rows import cluster_nodes
 from rucket.state.stream_rules import stream_position
 from rucket.wire.app import make_app
 from rucket_platform.histories.linearizability import check_key
+from tests.simulation.cluster.limits import small_limits
 from tests.simulation.cluster.node_world import NodeWorld, address_of
 from tests.simulation.cluster.redundancy import (
     bears_loss_of,
@@ -42,7 +39,7 @@ from tests.simulation.cluster.redundancy import (
     misplaced,
     uncounted,
 )
-from tests.simulation.consensus.cluster import NODES, replaced
+from tests.simulation.consensus.cluster import NODES
 from tests.simulation.event_witness import EventWitness
 from tests.simulation.final_checks import check_rows
 from tests.simulation.job_operator import JobOperator
@@ -57,10 +54,9 @@ from tests.simulator.process import Process, SimulatedClock, SimulatedTasks
 from tests.simulator.scheduler import Scheduler
 from tests.simulator.trace import Trace
 from tests.simulator.transport import SimulatedNetwork
-from tests.unit.state.applied_log import removing_at_most
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator, Mapping
+    from collections.abc import Awaitable, Callable, Mapping
 
     from tests.simulation.http_exchange import RunningGateway
     from tests.simulator.trace import Listener
@@ -144,34 +140,6 @@ class Plan:
         )
 
 
-@contextmanager
-def small_limits(*, has_short_journals: bool) -> Iterator[None]:
-    """Has seconds do for minutes, and a few commands for many."""
-    limits = [
-        (replica_repair, "ON_ITS_WAY_MS", 1000),
-        (replica_repair, "COMPARISON_INTERVAL_S", 15.0),
-        (replica_repair, "RETRY_S", 2.0),
-        (refitting, "LOOK_S_MIN", 2.0),
-        (refitting, "LOOK_S_MAX", 10.0),
-        (refitting, "RETRY_S", 1.0),
-        (current_index, "LOOK_S", 0.5),
-        (current_index, "AGE_S_MAX", 2.0),
-        (excess_copies, "SETTLED_S", 4.0),
-        (excess_copies, "INTERVAL_S", 10.0),
-        (excess_copies, "RETRY_S", 1.0),
-    ]
-    if has_short_journals:
-        limits += [
-            (stored_journal, "JOURNAL_SIZE_BYTES_MAX", 4000),
-            (journal, "MARK_INTERVAL_BYTES", 500),
-            (catching_up, "PIECE_SIZE_BYTES", 4000),
-        ]
-    with ExitStack() as stack, removing_at_most(2):
-        for module, name, limit in limits:
-            stack.enter_context(replaced(module, name, limit))
-        yield
-
-
 def run_seed(seed: int, sabotage: Sabotage | None = None, listener: Listener | None = None) -> str:
     """Runs a seed; returns a line about it.
 
@@ -214,6 +182,9 @@ class Cluster:
         prepare(lambda: self.scheduler.now_s, self.scheduler.random_stream("engine").random)
         self.network = SimulatedNetwork(self.scheduler)
         self.blocked: set[tuple[str, str]] = set()
+        self.blocked_blob_ports: set[tuple[str, str]] = set()
+        self.reader_lease_s = 10.0
+        self.is_flaky = True
         self.connections: list[tuple[str, str, SimulatedConnection]] = []
         self.versions: dict[str, int] = {}
         self.agreement = LogAgreement()

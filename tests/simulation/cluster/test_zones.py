@@ -14,8 +14,9 @@ from rucket.model.names import BlobId
 from rucket.state.cluster_version import NEWEST
 from rucket.store.blobs.blob_ids import coding_of
 from tests.simulation.cluster import run
+from tests.simulation.cluster.limits import small_limits
 from tests.simulation.cluster.redundancy import blobs_of_rows
-from tests.simulation.cluster.run import Cluster, Plan, small_limits
+from tests.simulation.cluster.run import Cluster, Plan
 from tests.simulation.consensus import cluster
 from tests.simulation.consensus.cluster import replaced
 from tests.simulator.trace import Trace

@@ -110,11 +110,33 @@ class Way:
         self.name = name
         self._ways = ways
         self._away_until_s = -1.0
+        self._unreachable_since_s: float | None = None
 
     @property
     def is_away(self) -> bool:
-        """See `Member.is_away`: known once something has failed, and for a while."""
-        return self._ways.node.scheduler.now_s < self._away_until_s
+        """See `Member.is_away`. True for a while after a failed request, and while heartbeats
+        would fail.
+        """
+        now_s = self._ways.node.scheduler.now_s
+        if self._is_reachable():
+            self._unreachable_since_s = None
+        elif self._unreachable_since_s is None:
+            self._unreachable_since_s = now_s
+        elif now_s - self._unreachable_since_s >= _KNOWN_TO_BE_AWAY_S:
+            return True
+        return now_s < self._away_until_s
+
+    def _is_reachable(self) -> bool:
+        near, cluster = self._ways.node.name, self._ways.node.cluster
+        far = cluster.nodes.get(self.name)
+        served = far and far.serving_blobs()
+        return not (
+            served is None
+            or served[0].is_paused
+            or (near, self.name) in cluster.blocked
+            or (self.name, near) in cluster.blocked
+            or (near, self.name) in cluster.blocked_blob_ports
+        )
 
     @property
     def is_unwell(self) -> bool:
@@ -124,13 +146,11 @@ class Way:
     def _ask(self, question: Callable[[NodeWorld, Any], T]) -> T:
         """What the other node says, which a process there thinks about."""
         near = self._ways.node
-        far = near.cluster.nodes.get(self.name)
-        served = far and far.serving_blobs()
-        is_cut = {(near.name, self.name), (self.name, near.name)} & near.cluster.blocked
-        if self.is_away or far is None or served is None or is_cut:
+        if self.is_away or not self._is_reachable():
             raise self._is_gone()
         self._break_now_and_then()
-        process, own = served
+        far = near.cluster.nodes[self.name]
+        process, own = far.serving_blobs()
         try:
             return near.scheduler.run_work(process, lambda: question(far, own))
         except ProcessKilled as error:
@@ -146,7 +166,7 @@ class Way:
         return DeviceUnavailableError(f"node {self.name} doesn't answer")
 
     def _break_now_and_then(self) -> None:
-        if self._ways.random.random() < _BREAK_RATE:
+        if self._ways.node.cluster.is_flaky and self._ways.random.random() < _BREAK_RATE:
             raise self._is_gone()
 
     def _has_done(self, work: Callable[[NodeWorld, Any], None]) -> bool:

@@ -1,0 +1,50 @@
+"""The product's timers and limits, scaled down so that a simulated run takes about a minute."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack, contextmanager
+from typing import TYPE_CHECKING, Final
+
+from rucket.cluster import catching_up, excess_copies, replica_repair, stored_journal
+from rucket.cluster.consensus import journal
+from rucket.daemon import current_index
+from rucket.jobs import garbage, refitting
+from rucket.wire.sigv4 import header_auth
+from tests.simulation.consensus.cluster import replaced
+from tests.unit.state.applied_log import removing_at_most
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+OUT_AFTER_S: Final = 5.0
+ORPHAN_INTERVAL_S: Final = 3.0
+
+
+@contextmanager
+def small_limits(*, has_short_journals: bool) -> Iterator[None]:
+    """Shortens the product's timers and lowers its batch sizes for the duration of a run."""
+    limits = [
+        (replica_repair, "ON_ITS_WAY_MS", 1000),
+        (replica_repair, "COMPARISON_INTERVAL_S", 15.0),
+        (replica_repair, "RETRY_S", 2.0),
+        (refitting, "LOOK_S_MIN", 2.0),
+        (refitting, "LOOK_S_MAX", 10.0),
+        (refitting, "RETRY_S", 1.0),
+        (garbage, "ORPHAN_INTERVAL_S", ORPHAN_INTERVAL_S),
+        (header_auth, "SKEW_MS_MAX", 10**9),  # Nodes with a stepped clock still serve requests.
+        (current_index, "LOOK_S", 0.5),
+        (current_index, "AGE_S_MAX", 2.0),
+        (excess_copies, "SETTLED_S", 4.0),
+        (excess_copies, "INTERVAL_S", 10.0),
+        (excess_copies, "RETRY_S", 1.0),
+    ]
+    if has_short_journals:
+        limits += [
+            (stored_journal, "JOURNAL_SIZE_BYTES_MAX", 4000),
+            (journal, "MARK_INTERVAL_BYTES", 500),
+            (catching_up, "PIECE_SIZE_BYTES", 4000),
+        ]
+    with ExitStack() as stack, removing_at_most(2):
+        for module, name, limit in limits:
+            stack.enter_context(replaced(module, name, limit))
+        yield

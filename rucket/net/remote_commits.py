@@ -63,12 +63,14 @@ class _Question(msgspec.Struct, eq=False):
         first_sent_at: the node's position, as far as it was known when this was sent first; None
             before that.
         look_count: how often it was found waiting.
+        is_repeated: whether it is a commit that an earlier connection may have delivered.
     """
 
     message: bytes
     promise: Promise[Any]
     first_sent_at: int | None
     look_count: int = 0
+    is_repeated: bool = False
 
     def message_again(self, position: int) -> bytes:
         """The message for a new connection, now that this position is known."""
@@ -78,6 +80,7 @@ class _Question(msgspec.Struct, eq=False):
         kind, request_id, payload = decode(self.message)
         if kind != RequestKind.COMMIT:
             return self.message
+        self.is_repeated = True
         payload = encode_position(self.first_sent_at) + payload
         return encode(RequestKind.REPEATED_COMMIT, request_id, payload)
 
@@ -219,7 +222,9 @@ class RemoteCommits(Commits, Cluster):
         else:
             self._obstacle = ""
         if self._obstacle:
-            for question in self._waiting.values():
+            # A refused command must not be sent if the node returns before its caller runs.
+            refused, self._waiting = self._waiting, {}
+            for question in refused.values():
                 was_sent = question.first_sent_at is not None
                 kind = CommitUnknownError if was_sent else DeviceUnavailableError
                 question.promise.set_exception(kind(self._obstacle))
@@ -252,6 +257,10 @@ class RemoteCommits(Commits, Cluster):
                 promise.set_exception(
                     CommitUnknownError(f"the answer of the node process can't be read: {error}")
                 )
+        elif question.is_repeated:
+            # The refusal covers only this attempt. The first one may still be in a Raft log.
+            reason = f"a retried commit was refused, but may still succeed: {str(payload, 'utf-8')}"
+            promise.set_exception(CommitUnknownError(reason))
         elif kind == AnswerKind.STORAGE_FULL:
             promise.set_exception(StorageFullError(str(payload, "utf-8")))
         elif kind == AnswerKind.OVERLOADED:

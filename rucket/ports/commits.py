@@ -23,7 +23,9 @@ class Commits(Protocol):
             StorageFullError: there is no room to commit; nothing happened.
             DeviceUnavailableError: the disk of the log refuses writes; nothing happened.
             OverloadedError: too many wait; nothing happened.
-            CommitUnknownError: no answer in time; it may or may not have happened.
+            MajorityLostError: the cluster has no leader; nothing happened.
+            CommitUnknownError: it may or may not have happened. Every failure is reported like
+                this once the command may have reached a log, including a refused retry.
         """
         ...
 

@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
+from rucket import removal
 from rucket.cluster.coded_blobs import FragmentWriters, open_coded
 from rucket.cluster.copy_readers import UNREADABLE, ReplicatedReader, open_copy
 from rucket.cluster.erasure import Profile, coder_for
@@ -267,14 +268,17 @@ class ReplicatedBlobs(Blobs):
             return
         for quorum in quorums:
             quorum.give_up()
-        for blob_id in blob_ids:
-            self._own.delete(blob_id)
+        removal.remove_unpublished(self._own, blob_ids)
         raise self.quorum_missed(level)
 
     @override
     def delete(self, blob_id: BlobId) -> None:
         for member in self._members.others:
             member.delete_soon([blob_id])
+        self._own.delete(blob_id)
+
+    @override
+    def delete_local(self, blob_id: BlobId) -> None:
         self._own.delete(blob_id)
 
     # --- reading

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rucket import removal
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
@@ -55,7 +57,7 @@ class WriteQuorum:
             if decides:
                 self._decided.set()
             if is_unwanted:
-                member.delete_soon(self._blob_ids)
+                removal.recall_unpublished(member, self._blob_ids)
 
         return ended
 
@@ -70,4 +72,4 @@ class WriteQuorum:
             self._is_given_up = True
             holders = list(self._holders)
         for member in holders:
-            member.delete_soon(self._blob_ids)
+            removal.recall_unpublished(member, self._blob_ids)

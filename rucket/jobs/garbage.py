@@ -6,10 +6,12 @@ crash in between only means that it is removed again. A reader that has it open 
 that finds it gone looks at a fresh snapshot. A removed blob can't be made again, so that a row that
 doesn't look like garbage stops everything.
 
-An orphan blob is one that no command ever named: its gateway died, or had no answer, between making
-it and committing. It isn't on any list, so it is searched for; it has to be older than any request
-can wait for its commit. Before one is removed, every row that could name it is looked at: the index
-may have lost the row that counts its references, and can be built again, but the blob could not.
+An orphan is a blob that the index does not know: its gateway died or got no response between the
+write and the commit, or this node missed its deletion. Each node searches its own devices and
+deletes only its own bytes. The age of a blob only selects candidates. The log decides whether a
+candidate may be deleted (`rucket.state.abandoned_blobs`), so a wrong clock cannot lose data. Before
+that, every row that could reference a candidate is read: a damaged index can be rebuilt, but a
+deleted blob cannot.
 """
 
 from __future__ import annotations
@@ -18,6 +20,7 @@ import logging
 from functools import partial
 from typing import TYPE_CHECKING
 
+from rucket import removal
 from rucket.jobs.blob_users import BlobUserSearch
 from rucket.jobs.runner import Job, while_found
 from rucket.model.errors import CorruptionError, DeviceUnavailableError
@@ -25,9 +28,11 @@ from rucket.model.names import BlobId
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 from rucket.service.commits import committed, new_commit_id
-from rucket.state.commands import ClearLeftovers, ForgetGarbage
+from rucket.state.abandoned_blobs import ABANDONS_BLOBS
+from rucket.state.cluster_version import cluster_version
+from rucket.state.commands import AbandonBlobs, ClearLeftovers, ForgetGarbage
 from rucket.state.row_contents import decode_row, row_problems
-from rucket.state.rows import applied_position, garbage_since_hlc, reference_count
+from rucket.state.rows import applied_position
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
@@ -40,6 +45,7 @@ _LISTED_BATCH = 4000
 
 GARBAGE_INTERVAL_S = 2.0
 ORPHAN_INTERVAL_S = 60 * 60.0
+ORPHAN_RETRY_S = 60.0
 ORPHAN_AGE_MS_MIN = 60 * 60 * 1000
 CANDIDATES_MAX = 200_000
 """About 30 MB."""
@@ -67,7 +73,8 @@ def orphans_job(gateway: Gateway) -> Job:
         name=JobName.ORPHANS,
         step=while_found(ORPHAN_INTERVAL_S, partial(remove_orphans, gateway)),
         unit="blobs",
-        retry_s=ORPHAN_INTERVAL_S,
+        retry_s=ORPHAN_RETRY_S,
+        retry_s_max=ORPHAN_INTERVAL_S,
     )
 
 
@@ -125,49 +132,42 @@ class GarbageCollector:
         return True
 
     async def _remove_some(self, position: bytes) -> int:
-        blob_ids: list[BlobId] = []
         with self._gateway.index.snapshot() as snapshot:
             rows = snapshot.scan(Table.GARBAGE, position, None, _BATCH)
             for key, value in rows:
                 row = decode_row(Table.GARBAGE, key, value)
                 if problems := row_problems(snapshot, Table.GARBAGE, row):
                     raise CorruptionError(f"the garbage {key.hex()}", problems[0])
-                if garbage_since_hlc(value) <= self._horizon_hlc:
-                    blob_ids.append(BlobId(key))
-        removed = await _remove(self._gateway, blob_ids) if blob_ids else 0
+            listed = (BlobId(key) for key, _ in rows)
+            permit = removal.permit_garbage(snapshot, listed, self._horizon_hlc)
+        removed = await _remove(self._gateway, permit) if permit.blob_ids else 0
         self._position = rows[-1][0] + b"\0" if len(rows) == _BATCH else None
         return removed
 
 
-async def _remove(gateway: Gateway, blob_ids: list[BlobId]) -> int:
+async def _remove(gateway: Gateway, permit: removal.Permit) -> int:
     """Removes garbage, as far as its devices answer; says how many blobs that were."""
     # A power cut must not bring back rows that need them.
     await gateway.commits.sync()
-    by_device: dict[int, list[BlobId]] = {}
-    for blob_id in blob_ids:
-        by_device.setdefault(gateway.blobs.device_of(blob_id), []).append(blob_id)
     removed: list[BlobId] = []
-    for device, on_device in by_device.items():
-        deleting = gateway.tasks.run_near_device(device, _delete_all, gateway, on_device)
+    for device, on_device in permit.by_device(gateway.blobs.device_of).items():
+        deleting = gateway.tasks.run_near_device(device, removal.remove, gateway.blobs, on_device)
         try:
             await gateway.tasks.answer_of(device, deleting)
         except DeviceUnavailableError as error:
             _logger.warning("deleted blobs can't be removed now: %s", error)
         else:
-            removed += on_device
+            removed += on_device.blob_ids
     if removed:
         commit_id = new_commit_id(gateway)
         await gateway.commits.commit(ForgetGarbage(commit_id, tuple(removed)))
     return len(removed)
 
 
-def _delete_all(gateway: Gateway, blob_ids: list[BlobId]) -> None:
-    for blob_id in blob_ids:
-        gateway.blobs.delete(blob_id)
-
-
 async def remove_orphans(gateway: Gateway, candidates_max: int = CANDIDATES_MAX) -> int:
-    """Looks at every blob once, and removes the orphans.
+    """Scans this node's blobs once and deletes its bytes of the orphans.
+
+    Nothing is deleted before cluster version 4, because older nodes would accept a late commit.
 
     Args:
         candidates_max: about so many blobs that may be orphans are kept in memory. All rows are
@@ -176,6 +176,9 @@ async def remove_orphans(gateway: Gateway, candidates_max: int = CANDIDATES_MAX)
     Returns:
         How many blobs were removed.
     """
+    with gateway.index.snapshot() as snapshot:
+        if cluster_version(snapshot) < ABANDONS_BLOBS:
+            return 0
     removed = 0
     after: BlobId | None = None
     candidates: list[BlobId] = []
@@ -205,12 +208,7 @@ async def _catch_up(gateway: Gateway) -> None:
 def _uncounted(gateway: Gateway, blob_ids: Sequence[BlobId]) -> list[BlobId]:
     """The blobs that have no reference and aren't garbage, as far as the index counts."""
     with gateway.index.snapshot() as snapshot:
-        return [
-            blob_id
-            for blob_id in blob_ids
-            if not reference_count(snapshot, blob_id)
-            and snapshot.get(Table.GARBAGE, blob_id) is None
-        ]
+        return [blob_id for blob_id in blob_ids if removal.is_unknown(snapshot, blob_id)]
 
 
 async def _remove_unnamed(gateway: Gateway, blob_ids: Sequence[BlobId]) -> int:
@@ -236,9 +234,20 @@ async def _remove_unnamed(gateway: Gateway, blob_ids: Sequence[BlobId]) -> int:
         # The search takes its time: its result may be outdated.
         batch = _uncounted(gateway, blob_ids[start : start + _BATCH])
         unnamed = [blob_id for blob_id in batch if blob_id not in search.users]
-        await gateway.tasks.run_blocking(_delete_all, gateway, unnamed)
-        removed += len(unnamed)
+        if unnamed:
+            removed += await _abandon(gateway, unnamed)
     return removed
+
+
+async def _abandon(gateway: Gateway, blob_ids: Sequence[BlobId]) -> int:
+    """Bars the blobs from being committed, then deletes those that were not committed before."""
+    command = AbandonBlobs(new_commit_id(gateway), tuple(blob_ids))
+    outcome = committed(await gateway.commits.commit(command))
+    with gateway.index.snapshot() as snapshot:
+        permit = removal.permit_orphans(snapshot, blob_ids, outcome.hlc)
+    await gateway.commits.sync()  # a power cut must not undo what the snapshot showed
+    await gateway.tasks.run_blocking(removal.remove, gateway.blobs, permit)
+    return len(permit.blob_ids)
 
 
 async def clear_leftovers(gateway: Gateway) -> int:

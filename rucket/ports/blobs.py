@@ -131,7 +131,7 @@ class BlobsOfDevice(BlobSource, Protocol):
         ...
 
     def delete(self, blob_id: BlobId) -> None:
-        """Removes a blob; harmless where there is none."""
+        """Deletes a blob if it exists. Only `rucket.removal` may call this."""
         ...
 
     def list_ids(self, after: BlobId | None, limit: int) -> list[tuple[BlobId, int]]:
@@ -149,6 +149,10 @@ class Blobs(BlobsOfDevice, Protocol):
     def device_of(self, blob_id: BlobId) -> int:
         """The number of the device that a blob is on, as its id says. Doesn't block."""
         ...
+
+    def delete_local(self, blob_id: BlobId) -> None:
+        """Deletes only this node's bytes of a blob. In a cluster, `delete` reaches all nodes."""
+        self.delete(blob_id)
 
     def device_for(self, storage_class: str, crowded: Collection[int] = ()) -> int:
         """Where the next blob of a storage class should go: not to a `crowded` device, if there is

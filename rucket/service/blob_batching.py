@@ -16,6 +16,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final
 
+from rucket import removal
 from rucket.model.errors import OperatingError
 from rucket.ports.spans import CURRENT_SPAN, shared_span
 
@@ -139,6 +140,8 @@ class BlobBatcher:
         for blob_id in blob_ids:
             device = self._blobs.device_of(blob_id)
             try:
-                await self._tasks.run_near_device(device, self._blobs.delete, blob_id)
+                await self._tasks.run_near_device(
+                    device, removal.remove_unpublished, self._blobs, [blob_id]
+                )
             except OperatingError as error:
                 _logger.warning("an orphan blob can't be removed now: %s", error)

@@ -11,12 +11,13 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 import msgspec
 
+from rucket import removal
 from rucket.model.errors import ConditionalRequestConflict, CorruptionError
 from rucket.model.names import BlobId
 from rucket.model.records import Content, Extent
 from rucket.service.blocking_work import BlockingWork
 from rucket.service.commits import committed, new_commit_id
-from rucket.service.ingest import commit_new_blobs, discard
+from rucket.service.ingest import applied_hlc, commit_new_blobs, discard
 from rucket.state.commands import MoveContent
 from rucket.state.object_versions import find_version
 
@@ -108,6 +109,7 @@ async def copy_extent(
         FileNotFoundError: there is no such blob any more.
         CorruptionError, DeviceError, StorageFullError: it could not be read, or none be written.
     """
+    begun_hlc = applied_hlc(gateway)
     copy = _ExtentCopy(gateway.blobs, extent, storage_class)
     work: BlockingWork[int] | None = None
     try:
@@ -118,6 +120,7 @@ async def copy_extent(
     except BaseException:
         gateway.tasks.spawn(_give_up(gateway, copy, work), "abort copy")
         raise
+    gateway.new_blobs.add(copy.blob_id, begun_hlc)
     return Extent(copy.blob_id, extent.size_bytes)
 
 
@@ -171,4 +174,4 @@ class _ExtentCopy:
         if self._writer is not None:
             self._writer.abort()
         if self.blob_id is not None:
-            self._blobs.delete(self.blob_id)
+            removal.remove_unpublished(self._blobs, [self.blob_id])

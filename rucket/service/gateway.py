@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from rucket.model.storage_classes import STORAGE_CLASSES
 from rucket.service.blob_batching import BlobBatcher
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption
+from rucket.service.new_blobs import NewBlobs
 from rucket.service.open_readers import OpenReaders
 from rucket.service.upload_memory import UploadMemory
 
@@ -159,6 +160,7 @@ class Gateway:
     devices: Devices | None = None
     jobs: Jobs | None = None
     is_full_alone: Callable[[], bool] | None = None
+    new_blobs: NewBlobs = field(default_factory=NewBlobs)
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "blob_batcher", BlobBatcher(self.blobs, self.tasks))

@@ -21,16 +21,19 @@ one is being processed; one after the other, and small, where other bodies take 
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, Final, Protocol
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 
 import msgspec
 
+from rucket import removal
 from rucket.model.encryption import hides_content
 from rucket.model.errors import (
     DeviceUnavailableError,
     EntityTooLarge,
     MajorityLostError,
     OperatingError,
+    OverloadedError,
     StorageFullError,
 )
 from rucket.model.names import BlobId
@@ -38,17 +41,22 @@ from rucket.model.records import Content, Extent
 from rucket.service.blocking_work import BlockingWork, clean_up
 from rucket.service.upload_memory import UNCOUNTED_BYTES_MAX
 from rucket.service.versions import commit_to_bucket
+from rucket.state.abandoned_blobs import TOO_LATE
 from rucket.state.outcomes import Committed
+from rucket.state.rows import applied_position
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Sequence
+    from collections.abc import Awaitable, Iterator, Sequence
 
     from rucket.model.records import Checksum, Record
     from rucket.ports.blobs import Blobs, BlobWriter
+    from rucket.ports.disk import Buffer
     from rucket.ports.random import Random
     from rucket.service.encryption.chunks import StreamSealer
     from rucket.service.gateway import Gateway
     from rucket.service.upload_memory import UploadMemory
+
+C = TypeVar("C", bound="Record")
 
 BUFFER_SIZE_BYTES = 1024 * 1024
 SMALL_SIZE_BYTES_MAX = UNCOUNTED_BYTES_MAX
@@ -59,6 +67,14 @@ _SIDE_BY_SIDE_BYTES_MIN = 256 * 1024
 """To hash and to write this much take longer than two more hops off the loop."""
 
 _MD5_SIZE_BYTES: Final = 16
+
+_NOT_COMMITTED: Final = (
+    StorageFullError,
+    DeviceUnavailableError,
+    MajorityLostError,
+    OverloadedError,
+)
+"""The errors by which `Commits.commit` guarantees that the command has not reached any log."""
 
 _logger = logging.getLogger(__name__)
 
@@ -154,8 +170,10 @@ async def ingest(
         inline_size_bytes_max = 0 if sealer is None else -1
     size_bytes = len(buffer)
     if not is_last or size_bytes > SMALL_SIZE_BYTES_MAX:
+        begun_hlc = applied_hlc(gateway)
         sink = _BlobSink(gateway.blobs, storage_class, payload, sealer)
         blob_id, size_bytes = await _ingest_blob(gateway, payload, sink, buffer, is_last=is_last)
+        gateway.new_blobs.add(blob_id, begun_hlc)
         content = Content(extents=(Extent(blob_id, sink.kept_size_bytes),))
         return Ingested(content, size_bytes, payload.md5.digest())
     for hasher in payload.hashers():
@@ -163,47 +181,93 @@ async def ingest(
     payload.verify()
     kept = buffer if sealer is None else sealer.seal(buffer, is_last=True)
     if size_bytes > inline_size_bytes_max:
-        blob_id = await gateway.blob_batcher.store(storage_class, kept)
+        blob_id = await store_small_blob(gateway, storage_class, kept)
         content = Content(extents=(Extent(blob_id, len(kept)),))
     else:
         content = Content(inline=bytes(kept)) if may_be_inline else Content()
     return Ingested(content, size_bytes, payload.md5.digest())
 
 
-async def commit_new_blobs(gateway: Gateway, command: Record, content: Content) -> Record:
-    """Commits a command that names new blobs, those of `content`, or has the bytes itself.
+def applied_hlc(gateway: Gateway) -> int:
+    """The timestamp of the newest command in the index. Read it before you create a blob."""
+    with gateway.index.snapshot() as snapshot:
+        return applied_position(snapshot)[1]
 
-    If the commit certainly failed, the blobs are removed again. If that isn't known, because the
-    node went away or the request was cancelled meanwhile, they stay: maintenance finds orphans.
+
+async def store_small_blob(gateway: Gateway, storage_class: str, data: Buffer) -> BlobId:
+    """Stores a new blob that is to be committed or discarded. See `BlobBatcher.store`."""
+    begun_hlc = applied_hlc(gateway)
+    blob_id = await gateway.blob_batcher.store(storage_class, data)
+    gateway.new_blobs.add(blob_id, begun_hlc)
+    return blob_id
+
+
+async def commit_new_blobs(gateway: Gateway, command: Record, content: Content) -> Record:
+    """Commits a command that references the new blobs in `content`, or has its bytes inline.
+
+    If the commit certainly failed, the blobs are deleted. If the outcome is unknown, for example
+    because the request was cancelled, they are kept. The orphans job deletes them if necessary.
 
     Raises:
-        CommitUnknownError: it may or may not have happened.
-        StorageFullError, DeviceUnavailableError, MajorityLostError: it has not.
+        CommitUnknownError: the command may or may not have been committed.
+        StorageFullError, DeviceUnavailableError, MajorityLostError, OverloadedError: it was not.
     """
-    try:
-        outcome = await commit_to_bucket(gateway, command)
-    except (StorageFullError, DeviceUnavailableError, MajorityLostError):
-        await discard(gateway, content)
-        raise
-    if not isinstance(outcome, Committed):
-        await discard(gateway, content)
+    if not content.extents:
+        return await commit_to_bucket(gateway, command)
+    with committing(gateway, command, content) as stamped:
+        try:
+            outcome = await commit_to_bucket(gateway, stamped)
+        except _NOT_COMMITTED:
+            await discard(gateway, content)
+            raise
+        if not isinstance(outcome, Committed):
+            await discard(gateway, content)
+    if outcome == TOO_LATE:
+        raise DeviceUnavailableError(
+            f"blob {content.extents[0].blob_id.hex()} was removed as an orphan before its commit, "
+            "after a long pause or a clock step. Nothing was stored; repeat the write"
+        )
     return outcome
 
 
+@contextmanager
+def committing(gateway: Gateway, command: C, content: Content) -> Iterator[C]:
+    """Yields the command with the age of the new blobs in `content`, for the caller to commit.
+
+    After the block, the blobs may be referenced, so `discard` no longer deletes them.
+    """
+    blob_ids = _blob_ids(content)
+    try:
+        begun_hlc = gateway.new_blobs.begun_hlc(blob_ids)
+        yield msgspec.structs.replace(command, blobs_begun_hlc=begun_hlc)
+    finally:
+        gateway.new_blobs.take(blob_ids)
+
+
 async def discard(gateway: Gateway, content: Content) -> None:
-    """Removes blobs that no command names or ever will, as far as their devices let us."""
-    for extent in content.extents:
-        blob_id = BlobId(extent.blob_id)
-        device = gateway.blobs.device_of(blob_id)
-        await _removed(gateway.tasks.run_near_device(device, gateway.blobs.delete, blob_id))
+    """Deletes new blobs of this process that no command references or ever will."""
+    blob_ids = gateway.new_blobs.take(_blob_ids(content))
+    if blob_ids:
+        await _removed(_discard(gateway, blob_ids))
 
 
-async def _removed(removal: Awaitable[None]) -> None:
+async def _discard(gateway: Gateway, blob_ids: Sequence[BlobId]) -> None:
+    with gateway.index.snapshot() as snapshot:
+        permit = removal.permit_uncommitted(snapshot, blob_ids)
+    for device, part in permit.by_device(gateway.blobs.device_of).items():
+        await _removed(gateway.tasks.run_near_device(device, removal.remove, gateway.blobs, part))
+
+
+def _blob_ids(content: Content) -> list[BlobId]:
+    return [BlobId(extent.blob_id) for extent in content.extents]
+
+
+async def _removed(removing: Awaitable[None]) -> None:
     """Removes an unnamed blob. If its device refuses, it is an orphan, which maintenance finds; the
     request gets its own answer all the same.
     """
     try:
-        await removal
+        await removing
     except OperatingError as error:
         _logger.warning("an orphan blob can't be removed now: %s", error)
 
@@ -392,7 +456,7 @@ class _BlobSink:
         if self._writer is not None:
             self._writer.abort()
         if self.blob_id is not None:
-            self._blobs.delete(self.blob_id)
+            removal.remove_unpublished(self._blobs, [self.blob_id])
 
 
 def entity_tag(md5: bytes, encryption: bytes | None, random: Random) -> str:

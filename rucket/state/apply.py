@@ -30,8 +30,10 @@ from rucket.state import (
     user_rules,
     version_merging,
 )
+from rucket.state.abandoned_blobs import abandon_blobs, late_commit_refusal
 from rucket.state.batched_rows import BatchedRows
 from rucket.state.commands import (
+    AbandonBlobs,
     AbortMultipartUpload,
     ChangeClusterNode,
     ChangeObject,
@@ -103,7 +105,9 @@ def apply_entries(
         is_idle = outcome is not None
         if outcome is None:
             removal = Removal(entry.hlc, rows, REMOVAL_LIMITS[entry.payload[0]])
-            outcome = apply_command(command, entry.hlc, rows, removal)
+            outcome = late_commit_refusal(command, rows)
+            if outcome is None:
+                outcome = apply_command(command, entry.hlc, rows, removal)
             recent.remember(rows, entry.sequence_number, command.commit_id, outcome)
             is_idle = not changes_something(command, outcome)
         if is_idle:
@@ -182,6 +186,8 @@ def apply_command(
             return user_rules.delete_access_key(command, hlc, transaction)
         case ForgetGarbage():
             return object_rules.forget_garbage(command, hlc, transaction)
+        case AbandonBlobs():
+            return abandon_blobs(command, hlc, transaction)
         case RewrapDataKey():
             return encryption_rules.rewrap_data_key(command, hlc, transaction)
         case ChangeClusterNode():

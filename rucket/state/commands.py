@@ -13,6 +13,9 @@ decodes.
 
 `region` is the origin of a command, where regions replicate: `apply` then notes the history that
 the others need. It is empty on a server that is the only region.
+
+`blobs_begun_hlc` is a timestamp of the log at which the command's new blobs did not exist yet. It
+is 0 if the command has no new blobs (`rucket.state.abandoned_blobs`).
 """
 
 from __future__ import annotations
@@ -120,6 +123,7 @@ class PutObject(Record, frozen=True, tag=3):
     is_copy: bool = False
     versioning: str = ""
     region: str = ""
+    blobs_begun_hlc: int = 0
 
 
 class DeleteObject(Record, frozen=True, tag=4):
@@ -167,6 +171,7 @@ class PutPart(Record, frozen=True, tag=6):
     part: Part
     content: Content
     shares_blobs: bool = False
+    blobs_begun_hlc: int = 0
 
 
 class ChosenPart(Record, frozen=True):
@@ -335,6 +340,7 @@ class MoveContent(Record, frozen=True, tag=18):
     expected: Content
     content: Content
     storage_class: str
+    blobs_begun_hlc: int = 0
 
 
 class ClearLeftovers(Record, frozen=True, tag=19):
@@ -445,6 +451,7 @@ class MergeVersion(Record, frozen=True, tag=26):
     upload_id: bytes = b""
     upload_key: str = ""
     winner: VersionName | None = None
+    blobs_begun_hlc: int = 0
 
 
 class MergeRemoval(Record, frozen=True, tag=27):
@@ -533,6 +540,7 @@ class MoveExtent(Record, frozen=True, tag=33):
     extent: Extent
     moved: Extent
     shares_blobs: bool = False
+    blobs_begun_hlc: int = 0
 
 
 class RaiseClusterVersion(Record, frozen=True, tag=34):
@@ -568,6 +576,15 @@ class GiveBucket(Record, frozen=True, tag=36):
     ownership: bytes
 
 
+class AbandonBlobs(Record, frozen=True, tag=37):
+    """Prevents later commands from introducing these blobs, so that a node can delete them as
+    orphans (`rucket.state.abandoned_blobs`). Requires cluster version 4.
+    """
+
+    commit_id: Id
+    blob_ids: tuple[Id, ...]
+
+
 Command = (
     CreateBucket
     | DeleteBucket
@@ -582,6 +599,7 @@ Command = (
     | PutAccessKey
     | DeleteAccessKey
     | ForgetGarbage
+    | AbandonBlobs
     | RewrapDataKey
     | PutBucketConfiguration
     | PutBucketVersioning

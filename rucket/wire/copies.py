@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
 
+from rucket import removal
 from rucket.model.copy_messages import (
     BATCH_SIZE_BYTES_MAX,
     CRC,
@@ -50,7 +51,7 @@ from rucket.ports.copies import Room
 from rucket.service.blocking_work import BlockingWork, clean_up
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Awaitable, Callable, Sequence
 
     from rucket.ports.asgi import HeaderPairs, Receive, Scope, Send
     from rucket.ports.blobs import BlobWriter
@@ -90,6 +91,10 @@ def _no_log(after: int) -> Sequence[LogEntry]:
     raise LogPositionLostError(after, after + 1)
 
 
+async def _permit_all(blob_ids: Sequence[BlobId]) -> removal.Permit:
+    return removal.permit_peer_request(None, blob_ids)
+
+
 class CopiesApp:
     """The ASGI application.
 
@@ -103,6 +108,7 @@ class CopiesApp:
         log: the records of its log behind one. Blocks, and raises LogPositionLostError where they
             aren't here.
         jobs: how its background jobs are. Blocks.
+        permit_deletion: decides which of the blobs in a delete request are deleted.
     """
 
     def __init__(
@@ -114,6 +120,7 @@ class CopiesApp:
         room: Callable[[], Room] = lambda: Room(0, 0),
         log: Callable[[int], Sequence[LogEntry]] = _no_log,
         jobs: Callable[[], tuple[JobStatus, ...]] = tuple,
+        permit_deletion: Callable[[Sequence[BlobId]], Awaitable[removal.Permit]] = _permit_all,
     ) -> None:
         self._store = store
         self._tasks = tasks
@@ -122,6 +129,7 @@ class CopiesApp:
         self._room = room
         self._log = log
         self._jobs = jobs
+        self._permit_deletion = permit_deletion
         self._batch_bytes = 0
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -172,7 +180,7 @@ class CopiesApp:
             case "POST", "/sizes":
                 return HTTPStatus.OK, [], encode_sizes(await self._sizes(scope, receive))
             case "POST", "/delete":
-                await self._of_each(await _read_ids(self._tasks, scope, receive), self._delete_all)
+                await self._delete(await _read_ids(self._tasks, scope, receive))
                 return HTTPStatus.OK, [], b""
             case "POST", "/batch":
                 await self._take_batch(scope, receive)
@@ -215,10 +223,11 @@ class CopiesApp:
         finally:
             reader.close()
 
-    def _delete_all(self, blob_ids: list[BlobId]) -> list[None]:
-        for blob_id in blob_ids:
-            self._store.delete(blob_id)
-        return [None] * len(blob_ids)
+    async def _delete(self, blob_ids: Sequence[BlobId]) -> None:
+        permit = await self._permit_deletion(blob_ids)
+        for device, part in permit.by_device(self._store.device_of).items():
+            deleting = self._tasks.run_near_device(device, removal.remove, self._store, part)
+            await self._tasks.answer_of(device, deleting)
 
     async def _read(self, blob_id: BlobId, scope: Scope) -> tuple[int, HeaderPairs, bytes]:
         wanted = _RANGE.fullmatch(_header(scope, b"range"))

@@ -56,6 +56,7 @@ from rucket.service.bucket_replication.notes import FAILURE, LOOK, Failure, Fail
 from rucket.state import rows
 from rucket.state.commands import (
     COMMAND_FORMAT_VERSION,
+    AbandonBlobs,
     AbortMultipartUpload,
     ChangeClusterNode,
     ChangeObject,
@@ -249,6 +250,7 @@ COMMANDS: list[Command] = [
     MoveExtent(ID, Table.PARTS, b"key", Extent(ID, 17, 5), Extent(OTHER_ID, 17), True),  # noqa: FBT003
     RaiseClusterVersion(ID, 3),
     GiveBucket(ID, 7, "bucket", "b" * 64, b"ownership"),
+    AbandonBlobs(ID, (ID, bytes(16))),
     DeclarePlacement(ID, "node-4", PlacementChoice("zone-aware", 3)),
 ]
 

@@ -11,6 +11,8 @@ from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption
 from rucket.service.gateway import Gateway, ServiceSettings
+from rucket.state.abandoned_blobs import ABANDONS_BLOBS
+from rucket.state.commands import RaiseClusterVersion
 from rucket.store.blobs.file_blobs import FileBlobs
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
 from rucket.store.store import Store
@@ -148,8 +150,9 @@ class Node:
 
     def gateway_much_later(self) -> Gateway:
         """The same gateway at a time when every orphan is old enough. Files have the system's
-        time, whatever the node's clock says.
+        time, whatever the node's clock says. Raises the cluster version as a server's start does.
         """
+        self.run(self.store.commit(RaiseClusterVersion(bytes(16), ABANDONS_BLOBS)))
         clock = SteppingClock()
         clock.step_ms = _ORPHANS_ARE_OLD_AFTER_MS
         return replace(self.gateway, clock=clock)

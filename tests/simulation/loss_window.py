@@ -122,6 +122,10 @@ class WatchedBlobs:
         """See `Blobs.delete`."""
         self._blobs.delete(blob_id)
 
+    def delete_local(self, blob_id: BlobId) -> None:
+        """See `Blobs.delete_local`."""
+        self._blobs.delete_local(blob_id)
+
     def list_ids(self, after: BlobId | None, limit: int) -> list[tuple[BlobId, int]]:
         """See `Blobs.list_ids`."""
         return self._blobs.list_ids(after, limit)

@@ -97,6 +97,10 @@ class FakeBlobs:
         self.before("delete")
         self.finished.pop(blob_id, None)
 
+    def delete_local(self, blob_id: BlobId) -> None:
+        """See `Blobs.delete_local`."""
+        self.delete(blob_id)
+
     def list_ids(self, after: BlobId | None, limit: int) -> list[tuple[BlobId, int]]:
         """See `Blobs.list_ids`."""
         ids = sorted(blob_id for blob_id in self.finished if after is None or blob_id > after)

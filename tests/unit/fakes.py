@@ -283,6 +283,10 @@ class FakeBlobs:
         """See `Blobs.delete`."""
         self.blobs.pop(blob_id, None)
 
+    def delete_local(self, blob_id: BlobId) -> None:
+        """See `Blobs.delete_local`."""
+        self.delete(blob_id)
+
     def list_ids(self, after: BlobId | None, limit: int) -> list[tuple[BlobId, int]]:
         """See `Blobs.list_ids`."""
         raise NotImplementedError((after, limit))

@@ -19,7 +19,7 @@ class OnlyDevice:
         self._blobs = blobs
         self.open = blobs.open
         self.open_cached = blobs.open_cached
-        self.delete = blobs.delete
+        self.delete = self.delete_local = blobs.delete
         self.list_ids = blobs.list_ids
 
     def device_of(self, _: BlobId) -> int:

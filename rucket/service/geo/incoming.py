@@ -34,7 +34,7 @@ from rucket.model.region_messages import (
 from rucket.ports.index import Table
 from rucket.service.commits import new_commit_id
 from rucket.service.encryption.key_ring import DataKey
-from rucket.service.ingest import discard
+from rucket.service.ingest import committing, discard, store_small_blob
 from rucket.service.sealed_secrets import sealer_of
 from rucket.state.bucket_merging import is_news
 from rucket.state.causality import newest_stamp
@@ -245,6 +245,10 @@ class IncomingChanges:
 
     async def _merge(self, command: MergeVersion, *, is_uploaded: bool) -> Result:
         content = Content() if is_uploaded else command.content
+        with committing(self._gateway, command, content) as stamped:
+            return await self._commit_version(stamped, content)
+
+    async def _commit_version(self, command: MergeVersion, content: Content) -> Result:
         for _ in range(_ATTEMPTS_MAX):
             outcome = await self._gateway.commits.commit(command)
             if isinstance(outcome, Committed):
@@ -267,7 +271,7 @@ class IncomingChanges:
             metadata = msgspec.structs.replace(metadata, encryption=record)
         if len(data) <= gateway.settings.inline_size_bytes_max:
             return metadata, Content(inline=data)
-        blob_id = await gateway.blob_batcher.store(metadata.storage_class, data)
+        blob_id = await store_small_blob(gateway, metadata.storage_class, data)
         return metadata, Content(extents=(Extent(blob_id, len(data)),))
 
     def with_own_key(self, sent: SentVersion) -> ObjectMetadata:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import msgspec
 from typing_extensions import override
 
+from rucket.model.errors import CommitUnknownError, OperatingError
 from rucket.ports.commits import Commits
 from rucket.state.outcomes import Committed
 
@@ -35,7 +36,15 @@ class CommitsOfRegion(Commits):
             command = msgspec.structs.replace(command, region=self._region)
         outcome = await self._commits.commit(command)
         if self._global_writes is not None and isinstance(outcome, Committed):
-            await self._global_writes.spread(command, outcome.hlc)
+            try:
+                await self._global_writes.spread(command, outcome.hlc)
+            except CommitUnknownError:
+                raise
+            except OperatingError as error:
+                # Callers take most other errors to mean that nothing was committed.
+                raise CommitUnknownError(
+                    f"the change is committed here but could not be sent to other regions: {error}"
+                ) from error
         return outcome
 
     @override

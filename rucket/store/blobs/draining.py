@@ -25,6 +25,7 @@ from collections import Counter
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
+from rucket import removal
 from rucket.model.errors import CorruptionError, DeviceError
 from rucket.model.names import BlobId
 from rucket.store.blobs.packed.segment_contents import SegmentContents, SegmentSurvey
@@ -73,7 +74,7 @@ def copy_blob(
             writer.write(piece)
             yield 2 * len(piece)
         # A copy that a crash has left, maybe without all of its bytes.
-        others.delete_elsewhere(blob_id, holder)
+        removal.remove_device_copies(others, holder, blob_id)
         writer.finish()
     except BaseException:
         writer.abort()
@@ -185,11 +186,12 @@ class DeviceDrain:
             self._files.open(blob_id).close()
         except FileNotFoundError:
             # Deleted meanwhile, maybe before the copy had a name to be deleted by.
-            self._others.delete_elsewhere(blob_id, self._number)
+            removal.remove_device_copies(self._others, self._number, blob_id)
             return
         with self._changing():
-            self._files.delete(blob_id)
-        self._observer.moved(reader.size_bytes)
+            is_moved = removal.remove_drained_file(self._files, self._others, self._number, blob_id)
+        if is_moved:
+            self._observer.moved(reader.size_bytes)
 
     def _move_segment(self, segment_id: bytes) -> Iterator[int]:
         yield _OPEN_COST_BYTES
@@ -235,10 +237,10 @@ class DeviceDrain:
             at = record.place.offset_bytes
             found = read_record_header(file, segment_id, at, path)
             if found is not None and found.is_deleted:
-                self._others.delete_elsewhere(BlobId(record.header.blob_id), self._number)
+                blob_id = BlobId(record.header.blob_id)
+                removal.remove_device_copies(self._others, self._number, blob_id)
         with self._changing():
-            self._packed.moved.make_durable()
-            self._disk.remove(path)
+            removal.remove_emptied_segment(self._disk, self._packed.moved, path)
         for record in records:
             self._observer.moved(record.header.data_size_bytes)
 

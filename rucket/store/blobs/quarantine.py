@@ -15,6 +15,7 @@ import contextlib
 import posixpath
 from typing import TYPE_CHECKING
 
+from rucket import removal
 from rucket.model.errors import DeviceError
 from rucket.store.blobs.blob_ids import PackedBirth, birth_of
 from rucket.store.small_documents import names_in, write_anew
@@ -82,7 +83,7 @@ class FileQuarantine:
         packed = self._blobs.packed
         write_anew(self._disk, target, packed.salvage(blob_id))
         self._disk.sync_directory(self._directory)
-        packed.delete(blob_id)
+        removal.remove_quarantined_record(self._disk, packed, blob_id, target)
 
 
 class NodeQuarantine:

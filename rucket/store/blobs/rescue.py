@@ -18,6 +18,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final
 
+from rucket import removal
 from rucket.model.errors import CorruptionError, DeviceError
 from rucket.model.names import BlobId
 from rucket.store.blobs.blob_ids import BlobKind
@@ -159,7 +160,7 @@ class DeviceRescue:
         if self._is_named(blob_id):
             self._observer.moved(reader.size_bytes)
         else:  # deleted meanwhile, maybe before the copy had a name to be deleted by
-            self._others.delete_elsewhere(blob_id, self._number)
+            removal.remove_device_copies(self._others, self._number, blob_id)
 
     def _is_elsewhere(self, blob_id: BlobId) -> Generator[int, None, bool]:
         """Whether another device has a whole copy: a crash may have left one that isn't."""

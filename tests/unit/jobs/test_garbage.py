@@ -15,6 +15,8 @@ from rucket.ports.index import IndexReader, Row, Snapshot, Table
 from rucket.service.objects import Deletion, delete_object
 from rucket.service.read_floor import publish_floor
 from rucket.service.reading import ContentStream
+from rucket.state.abandoned_blobs import ABANDONS_BLOBS
+from rucket.state.commands import RaiseClusterVersion
 from rucket.state.rows import applied_position
 from tests.unit.service.actions import put
 from tests.unit.service.payloads import MIB, content
@@ -185,6 +187,7 @@ class _CountedSnapshot:
 @pytest.mark.parametrize(("candidates_max", "searches"), [(100_000, 1), (4000, 2)])
 def test_orphans_are_searched_for_once(world: World, candidates_max: int, searches: int) -> None:
     """Not once for each few of them; only what doesn't fit into memory takes another search."""
+    world.commits.apply(RaiseClusterVersion(bytes(16), ABANDONS_BLOBS))
     world.run(put(world, "key", content(5000)))
     (kept,) = world.blobs.finished
     for number in range(6000):

@@ -28,6 +28,7 @@ from collections import Counter
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from rucket import removal
 from rucket.model.errors import CorruptionError
 from rucket.model.names import BlobId
 from rucket.store.blobs.blob_ids import PackedBirth, birth_of, packed_blob_id
@@ -310,7 +311,7 @@ class Compactor:
             # A deletion that saw no map yet has its tombstone by now (`PackedBlobs.delete`).
             copies.bury_late()
             for birth in contents.deleted_and_moved:
-                self._blobs.delete(packed_blob_id(birth))
+                removal.repeat_deletion(self._blobs, packed_blob_id(birth))
             self._remove(segment_id)
             self._observer.compacted(
                 contents.live_size_bytes, contents.size_bytes - contents.live_size_bytes
@@ -323,8 +324,8 @@ class Compactor:
         copies.sync()
 
     def _remove(self, segment_id: bytes) -> None:
-        self._blobs.moved.make_durable()
-        self._disk.remove(self._directory.segment_path(segment_id))
+        path = self._directory.segment_path(segment_id)
+        removal.remove_emptied_segment(self._disk, self._blobs.moved, path)
         self._known.pop(segment_id, None)
 
     def _leave_alone(self, segment_id: bytes, why: str) -> None:
@@ -420,9 +421,9 @@ class _Copies:
 
     def bury_late(self) -> None:
         """Deletes the copies of records that have been deleted since."""
-        for record, place in self.made:
+        for record, _ in self.made:
             found = read_record_header(
                 self._file, record.place.segment_id, record.place.offset_bytes, self._path
             )
             if found is not None and found.is_deleted:
-                self._blobs.bury(BlobId(record.header.blob_id), place)
+                removal.repeat_deletion(self._blobs, BlobId(record.header.blob_id))

@@ -1,0 +1,236 @@
+"""The only module that deletes stored blob bytes.
+
+Each function handles one reason for a removal and documents why that removal is safe. An unknown
+outcome is never a reason. `tests/test_blob_removal.py` fails on any other call that deletes or
+replaces blob bytes, and `docs/architecture.md` lists the callers.
+
+A reason that depends on the index takes two steps, because the index is read on the event loop and
+blobs are deleted on the threads of their device. The first step checks a snapshot and returns a
+`Permit`, and `remove` carries it out. Each check establishes a permanent fact, so the delay between
+the steps does not matter. All functions that delete block.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Protocol
+
+from rucket.model.names import BlobId
+from rucket.ports.index import Table
+from rucket.state.abandoned_blobs import abandoned_at
+from rucket.state.commands import ForgetGarbage, decode_command
+from rucket.state.rows import garbage_since_hlc, reference_count
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Sequence
+
+    from rucket.ports.blobs import BlobReader, Blobs, BlobsOfDevice
+    from rucket.ports.copies import Member
+    from rucket.ports.disk import Disk
+    from rucket.ports.index import Snapshot
+    from rucket.ports.log import LogEntry
+
+
+# --- blobs that no object needs, according to the log
+
+
+@dataclass(frozen=True, slots=True)
+class Permit:
+    """Blobs that passed one of the checks in this module. No other module may create a permit.
+
+    Attributes:
+        is_cluster_wide: whether the other nodes are asked to delete their bytes as well.
+    """
+
+    blob_ids: tuple[BlobId, ...]
+    is_cluster_wide: bool
+
+    def by_device(self, device_of: Callable[[BlobId], int]) -> dict[int, Permit]:
+        """Splits the permit by device number."""
+        grouped: dict[int, list[BlobId]] = {}
+        for blob_id in self.blob_ids:
+            grouped.setdefault(device_of(blob_id), []).append(blob_id)
+        return {
+            device: Permit(tuple(blob_ids), self.is_cluster_wide)
+            for device, blob_ids in grouped.items()
+        }
+
+
+def remove(blobs: Blobs, permit: Permit) -> None:
+    """Deletes the blobs of a permit."""
+    for blob_id in permit.blob_ids:
+        if permit.is_cluster_wide:
+            blobs.delete(blob_id)
+        else:
+            blobs.delete_local(blob_id)
+
+
+def permit_garbage(snapshot: Snapshot, blob_ids: Iterable[BlobId], horizon_hlc: int) -> Permit:
+    """Permits the blobs that lost their last reference at or before `horizon_hlc`.
+
+    This is safe because garbage is never referenced again, and no reader uses a snapshot that is
+    older than the horizon. The caller syncs the log before it calls `remove`.
+    """
+
+    def is_collectable(blob_id: BlobId) -> bool:
+        row = snapshot.get(Table.GARBAGE, blob_id)
+        if row is None or garbage_since_hlc(row) > horizon_hlc:
+            return False
+        return not reference_count(snapshot, blob_id)
+
+    return Permit(tuple(filter(is_collectable, blob_ids)), is_cluster_wide=True)
+
+
+def permit_collected(entries: Iterable[LogEntry]) -> Permit:
+    """Permits this node's bytes of the blobs that committed `ForgetGarbage` commands list.
+
+    This is safe because the leader commits that command only after `permit_garbage`. It does not
+    need a current index, so a node with a full disk can use it.
+    """
+    commands = (decode_command(entry.payload) for entry in entries)
+    collected = (each.blob_ids for each in commands if isinstance(each, ForgetGarbage))
+    return Permit(tuple(BlobId(each) for ids in collected for each in ids), is_cluster_wide=False)
+
+
+def permit_orphans(snapshot: Snapshot, blob_ids: Iterable[BlobId], abandoned_hlc: int) -> Permit:
+    """Permits this node's bytes of the unknown blobs that were abandoned at `abandoned_hlc`.
+
+    This is safe because a snapshot that includes the `AbandonBlobs` command also includes every
+    earlier reference, and the log rejects every later one. No clock is involved.
+    """
+    abandoned = abandoned_at(snapshot, abandoned_hlc)
+    orphans = (each for each in blob_ids if each in abandoned and is_unknown(snapshot, each))
+    return Permit(tuple(orphans), is_cluster_wide=False)
+
+
+def permit_uncommitted(snapshot: Snapshot, blob_ids: Iterable[BlobId]) -> Permit:
+    """Permits the new blobs of a request that has certainly not committed them and never will.
+
+    This is safe because only the request knows their ids. The caller establishes the certainty
+    (`rucket.service.new_blobs`). A blob that the index knows is kept regardless.
+    """
+    unknown = (blob_id for blob_id in blob_ids if is_unknown(snapshot, blob_id))
+    return Permit(tuple(unknown), is_cluster_wide=True)
+
+
+def permit_peer_request(current: Snapshot | None, blob_ids: Iterable[BlobId]) -> Permit:
+    """Permits this node's bytes of the blobs that another node has asked it to delete.
+
+    This is safe because the sender had a cluster-wide permit or has never published the ids.
+
+    Args:
+        current: a snapshot taken after a read barrier. Blobs that it references are kept. None if
+            this node cannot catch up, because its references may then be outdated.
+    """
+    if current is not None:
+        blob_ids = (each for each in blob_ids if not reference_count(current, each))
+    return Permit(tuple(blob_ids), is_cluster_wide=False)
+
+
+def is_unknown(snapshot: Snapshot, blob_id: BlobId) -> bool:
+    """Whether a blob is neither referenced nor listed as garbage."""
+    return not reference_count(snapshot, blob_id) and snapshot.get(Table.GARBAGE, blob_id) is None
+
+
+# --- blobs whose write failed
+
+
+def remove_unpublished(blobs: BlobsOfDevice, blob_ids: Iterable[BlobId]) -> None:
+    """Deletes new blobs whose write was cancelled or missed its quorum.
+
+    This is safe because the writer has not returned the ids, so no command can contain them. Only
+    the code that created the blobs may call this function.
+    """
+    for blob_id in blob_ids:
+        blobs.delete(blob_id)
+
+
+def recall_unpublished(member: Member, blob_ids: Sequence[BlobId]) -> None:
+    """Asks a peer to delete its part of a failed write; see `remove_unpublished`. Doesn't block."""
+    member.delete_soon(blob_ids)
+
+
+# --- bytes that have moved within this node
+
+
+class Devices(Protocol):
+    """The devices of a node (`rucket.store.blobs.node_blobs.NodeBlobs`)."""
+
+    def open_elsewhere(self, blob_id: BlobId, holder: int) -> BlobReader | None:
+        """Opens a copy on another device than `holder`, if there is one."""
+        ...
+
+    def delete_elsewhere(self, blob_id: BlobId, holder: int) -> None:
+        """Deletes the copies on other devices than `holder`."""
+        ...
+
+
+class Segments(Protocol):
+    """The packed blobs of a device (`rucket.store.blobs.packed.packed_blobs.PackedBlobs`)."""
+
+    def delete(self, blob_id: BlobId) -> None:
+        """Writes a tombstone on the blob's record."""
+        ...
+
+
+class RelocationMaps(Protocol):
+    """The maps from the ids of compacted blobs to their new records."""
+
+    def make_durable(self) -> None:
+        """Syncs the maps."""
+        ...
+
+
+def remove_drained_file(
+    source: BlobsOfDevice, others: Devices, holder: int, blob_id: BlobId
+) -> bool:
+    """Deletes a blob's file from a draining device. Returns False if the file must stay.
+
+    This is safe because the caller has synced a verified copy, and the copy can be opened.
+    """
+    copy = others.open_elsewhere(blob_id, holder)
+    if copy is None:
+        return False
+    copy.close()
+    source.delete(blob_id)
+    return True
+
+
+def remove_device_copies(others: Devices, holder: int, blob_id: BlobId) -> None:
+    """Deletes the copies of a blob that draining or rescue has put on other devices than `holder`.
+
+    This is safe in two cases. Either the caller has just read and verified the whole blob on
+    `holder`, which keeps it, or the blob was deleted while the caller copied it.
+    """
+    others.delete_elsewhere(blob_id, holder)
+
+
+def remove_emptied_segment(disk: Disk, maps: RelocationMaps, path: str) -> None:
+    """Deletes a segment after compaction or draining.
+
+    This is safe because the caller holds the segment's lock, has synced a verified copy of each
+    live record, and has found no referenced blob missing. The relocation maps are synced first.
+    """
+    maps.make_durable()
+    disk.remove(path)
+
+
+def repeat_deletion(packed: Segments, blob_id: BlobId) -> None:
+    """Deletes the compacted copy of a record, to which the relocation map already points.
+
+    This is safe because the caller has read a tombstone on the original record, and only another
+    function of this module can have written it.
+    """
+    packed.delete(blob_id)
+
+
+def remove_quarantined_record(disk: Disk, packed: Segments, blob_id: BlobId, saved: str) -> None:
+    """Deletes a damaged record from its segment.
+
+    This is safe because its remaining bytes are in the quarantine file `saved`.
+
+    Raises:
+        FileNotFoundError: that file does not exist. The record is kept.
+    """
+    disk.open(saved).close()
+    packed.delete(blob_id)

@@ -1,0 +1,192 @@
+"""Only `rucket/removal.py` deletes blob bytes.
+
+The check is syntactic. It finds every use of a method that can delete or replace a blob, a segment
+or a file, whether the method is called or passed on, and compares it with the lists below. If it
+fails on your change, call a function of the removal module, or add one that says why it is safe.
+"""
+
+from __future__ import annotations
+
+import ast
+import re
+from functools import cache
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+_ROOT = Path(__file__).parents[1]
+_REMOVAL = "removal.py"
+
+_BLOB_METHODS = frozenset(
+    {"delete", "delete_local", "delete_soon", "delete_elsewhere", "bury", "Permit"}
+)
+_FILE_METHODS = frozenset({"remove", "rename", "replace", "truncate", "renames", "move"})
+_PATH_METHODS = frozenset({"unlink", "rmtree", "ftruncate"})
+_FILE_SYSTEM = re.compile(r"(disk(\(\))?|file|^os|^shutil|path\(.*\))$", re.IGNORECASE)
+_INDEX = re.compile(r"transaction$")
+
+_IMPLEMENTATIONS = {
+    "cluster/replicated_blobs.py": {"delete", "delete_local"},
+    "disk/os_disk.py": {"remove", "rename"},
+    "ports/blobs.py": {"delete_local"},
+    "store/blobs/device_blobs.py": {"delete"},
+    "store/blobs/file_blobs.py": {"delete"},
+    "store/blobs/node_blobs.py": {"delete", "delete_elsewhere"},
+    "store/blobs/packed/packed_blobs.py": {"delete"},
+}
+"""The functions that implement the guarded methods."""
+
+_EXCEPTIONS = {
+    # A writer removes the file that it has just created, or replaces a file atomically.
+    "store/blobs/file_blobs.py": {"abort", "_link_replacing"},
+    # The file is renamed into the quarantine and keeps its bytes.
+    "store/blobs/quarantine.py": {"_move", "isolate"},
+    # Relocation maps are replaced atomically.
+    "store/blobs/packed/moved_maps.py": {"save"},
+    # These delete from a backup, never from a node's devices.
+    "daemon/backup.py": {"copy_blob", "_remove_others"},
+    "store/backups/directory_target.py": {"remove"},
+}
+
+_NOT_YET_ROUTED = frozenset(
+    {"cluster/coded_blobs.py", "cluster/excess_copies.py", "cluster/replica_repair.py"}
+)
+
+_WITHOUT_BLOB_FILES = (
+    "cluster/cluster_memory.py",
+    "cluster/seeding.py",
+    "cluster/stored_journal.py",
+    "daemon/backup_files.py",
+    "daemon/cluster_backup.py",
+    "daemon/damaged_metadata.py",
+    "daemon/offline_acceptance.py",
+    "daemon/offline_leaving.py",
+    "daemon/offline_log_repair.py",
+    "daemon/preflight.py",
+    "daemon/restored_devices.py",
+    "daemon/run_files.py",
+    "net/unix_sockets.py",
+    "observe/metric_directory.py",
+    "store/access_log_spool.py",
+    "store/blobs/device_marks.py",
+    "store/blobs/device_preparation.py",
+    "store/checkpoints/",
+    "store/index/",
+    "store/lease_files.py",
+    "store/log_cursors.py",
+    "store/reserve.py",
+    "store/small_documents.py",
+    "store/wal/",
+)
+"""Modules that delete or rename other files than blobs and segments."""
+
+_UNPUBLISHED_CALLERS = {
+    "cluster/coded_blobs.py",
+    "cluster/replicated_blobs.py",
+    "cluster/write_quorum.py",
+    "service/blob_batching.py",
+    "service/content_moving.py",
+    "service/ingest.py",
+}
+"""The writers of blobs. Only they can know that an id was never returned."""
+
+
+@cache
+def _modules() -> dict[str, ast.Module]:
+    package = _ROOT / "rucket"
+    return {
+        path.relative_to(package).as_posix(): ast.parse(path.read_text())
+        for path in sorted(package.rglob("*.py"))
+    }
+
+
+def _attributes(node: ast.AST, function: str = "") -> Iterator[tuple[str, ast.Attribute]]:
+    """Each attribute access outside annotations, with the name of its enclosing function."""
+    if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+        for statement in node.body:
+            yield from _attributes(statement, node.name)
+        return
+    if isinstance(node, ast.Attribute):
+        yield function, node
+    for child in ast.iter_child_nodes(node):
+        if child is not getattr(node, "annotation", None):
+            yield from _attributes(child, function)
+
+
+def _deletions(name: str, module: ast.Module) -> Iterator[tuple[str, str]]:
+    """The function and the text of each use that may delete or replace blob bytes."""
+    has_blob_files = not name.startswith(_WITHOUT_BLOB_FILES)
+    for function, node in _attributes(module):
+        if node.attr in _BLOB_METHODS:
+            is_found = not _INDEX.search(ast.unparse(node.value))
+        elif node.attr in _FILE_METHODS:
+            is_found = has_blob_files and bool(_FILE_SYSTEM.search(ast.unparse(node.value)))
+        else:
+            is_found = has_blob_files and node.attr in _PATH_METHODS
+        if is_found:
+            yield function, ast.unparse(node)
+    for node in ast.walk(module):
+        if isinstance(node, ast.Call) and getattr(node.func, "id", "") in {
+            "Permit",
+            *_PATH_METHODS,
+        }:
+            yield "", ast.unparse(node.func)
+
+
+def test_no_other_module_deletes_blob_bytes() -> None:
+    """Every other use is listed above with its reason."""
+    found = [
+        f"rucket/{name}: {function}() uses {text}"
+        for name, module in _modules().items()
+        if name != _REMOVAL and name not in _NOT_YET_ROUTED
+        for function, text in _deletions(name, module)
+        if function not in _IMPLEMENTATIONS.get(name, set()) | _EXCEPTIONS.get(name, set())
+    ]
+
+    assert found == []
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "gateway.blobs.delete(blob_id)",
+        "tasks.run_blocking(own.delete, blob_id)",
+        "member.delete_soon([blob_id])",
+        "self._disk.remove(path)",
+        "OsDisk().rename(new, path)",
+        "os.replace(new, path)",
+        "Path(name).unlink()",
+        "shutil.rmtree(directory)",
+        "removal.Permit(ids, True)",
+        "Permit(ids, True)",
+    ],
+)
+def test_the_check_finds_a_new_deletion(line: str) -> None:
+    """The check above can fail."""
+    assert list(_deletions("jobs/new.py", ast.parse(line)))
+
+
+def test_only_writers_remove_unpublished_blobs() -> None:
+    """These removals rest on who calls them, because the index cannot confirm them."""
+    callers = {
+        name
+        for name, module in _modules().items()
+        for node in ast.walk(module)
+        if getattr(node, "attr", getattr(node, "id", "")).endswith("_unpublished")
+    }
+
+    assert callers <= _UNPUBLISHED_CALLERS
+
+
+def test_the_architecture_page_lists_every_reason() -> None:
+    """A new function of the removal module needs a row in the table."""
+    page = (_ROOT / "docs/architecture.md").read_text()
+    names = [each.name for each in _modules()[_REMOVAL].body if isinstance(each, ast.FunctionDef)]
+
+    assert [
+        name for name in names if "_" in name.removeprefix("is_") and f"`{name}`" not in page
+    ] == []

@@ -12,6 +12,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from chaos.bodies import write_id_of
 from chaos.errors import ChaosError
+from rucket_platform.clients.listings import pages_of
 from rucket_platform.errors import WaitTimeout
 from rucket_platform.wait import wait_until
 
@@ -103,7 +104,7 @@ def versions_of(direct: S3Client, bucket: str) -> frozenset[VersionName]:
     """All versions that a region lists; delete markers aren't any."""
     return frozenset(
         (item["Key"], item["VersionId"])
-        for page in direct.get_paginator("list_object_versions").paginate(Bucket=bucket)
+        for page in pages_of(direct, "list_object_versions", Bucket=bucket)
         for item in page.get("Versions", [])
     )
 
@@ -118,10 +119,10 @@ def _listed(direct: S3Client, bucket: str) -> Picture:
     """Both listings, in their order."""
     picture: dict[str, object] = {}
     try:
-        for page in direct.get_paginator("list_objects_v2").paginate(Bucket=bucket):
+        for page in pages_of(direct, "list_objects_v2", Bucket=bucket):
             for item in page.get("Contents", []):
                 picture[item["Key"]] = (len(picture), item)
-        for versions in direct.get_paginator("list_object_versions").paginate(Bucket=bucket):
+        for versions in pages_of(direct, "list_object_versions", Bucket=bucket):
             for version in versions.get("Versions", []):
                 picture[f"{version['Key']}, version {version['VersionId']}"] = version
             for marker in versions.get("DeleteMarkers", []):

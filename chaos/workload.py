@@ -26,6 +26,7 @@ from botocore.exceptions import (
 from chaos.bodies import body_of, write_id_of
 from chaos.errors import ChaosError
 from rucket_platform.clients.authority import authority_file
+from rucket_platform.clients.listings import pages_of
 from rucket_platform.histories.availability import Attempt
 from rucket_platform.histories.history import Answer, History, Kind
 from rucket_platform.histories.listing import Listing
@@ -389,8 +390,8 @@ class _Client:
 
         def pages() -> dict[str, list[str]]:
             listed: dict[str, list[str]] = {}
-            found = self._s3.get_paginator("list_object_versions").paginate(
-                Bucket=self._bucket, Prefix=PREFIX, PaginationConfig={"PageSize": 7}
+            found = pages_of(
+                self._s3, "list_object_versions", Bucket=self._bucket, Prefix=PREFIX, MaxKeys=7
             )
             for page in found:
                 for item in page.get("Versions", []):
@@ -421,8 +422,8 @@ class _Client:
         started_s = self._clients.now_s()
 
         def pages() -> frozenset[str]:
-            found = self._s3.get_paginator("list_objects_v2").paginate(
-                Bucket=self._bucket, Prefix=PREFIX, PaginationConfig={"PageSize": 3}
+            found = pages_of(
+                self._s3, "list_objects_v2", Bucket=self._bucket, Prefix=PREFIX, MaxKeys=3
             )
             return frozenset(item["Key"] for page in found for item in page.get("Contents", []))
 

@@ -10,6 +10,7 @@ import re
 import socket
 import time
 from datetime import UTC, datetime
+from html import unescape
 from http import HTTPStatus
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
@@ -20,6 +21,7 @@ from geventhttpclient.response import HTTPConnectionClosed
 from loadtests.bench.endpoints import Endpoint
 from loadtests.bench.signing import EMPTY_SHA256, Signer
 from rucket_platform.clients.authority import authority_file
+from rucket_platform.clients.listings import IncompleteListingError, ListingProgress
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -33,6 +35,8 @@ _CODE = re.compile(rb"<Code>([^<]{1,100})</Code>")
 _KEY = re.compile(rb"<Key>([^<]*)</Key>")
 _TAG = re.compile(rb"<Tag><Key>([^<]*)</Key><Value>([^<]*)</Value></Tag>")
 _TOKEN = re.compile(rb"<NextContinuationToken>([^<]*)</NextContinuationToken>")
+_FOLDER = re.compile(rb"<CommonPrefixes>\s*<Prefix>([^<]*)</Prefix>")
+_TRUNCATED = re.compile(rb"<IsTruncated>\s*(true|false)")
 _UPLOAD_ID = re.compile(rb"<UploadId>([^<]*)</UploadId>")
 _NO_ANSWER = (OSError, socket.timeout, HTTPConnectionClosed)
 
@@ -133,17 +137,25 @@ class S3Client:
         headers = {"x-amz-bypass-governance-retention": "true"} if bypasses_governance else {}
         self._send("DELETE", self._path(key), query=query, headers=headers)
 
-    def list_page(
-        self, prefix: str, *, delimiter: str = "", token: str = "", count_max: int = 1000
-    ) -> tuple[list[str], str]:
-        """One page of keys, and the token of the next one, empty at the end."""
-        query = {"list-type": "2", "prefix": prefix, "max-keys": str(count_max)}
+    def list_keys(self, prefix: str, *, delimiter: str = "", page_size: int = 1000) -> list[str]:
+        """List all keys under a prefix, following continuation tokens."""
+        query = {"list-type": "2", "prefix": prefix, "max-keys": str(page_size)}
         query |= {"delimiter": delimiter} if delimiter else {}
-        query |= {"continuation-token": token} if token else {}
-        _, body = self._send("GET", f"/{self._bucket}", query=query)
-        found = _TOKEN.search(body)
-        keys = [key.decode() for key in _KEY.findall(body)]
-        return keys, found[1].decode() if found else ""
+        progress = ListingProgress(f"the listing of {self._bucket}/{prefix}")
+        keys: list[str] = []
+        while True:
+            _, body = self._send("GET", f"/{self._bucket}", query=query)
+            page = [unescape(key.decode()) for key in _KEY.findall(body)]
+            keys += page
+            found, flag = _TOKEN.search(body), _TRUNCATED.search(body)
+            token = unescape(found[1].decode()) if found else ""
+            if not (flag[1] == b"true" if flag else token):
+                return keys
+            try:
+                progress.advance((token,), page + _FOLDER.findall(body))
+            except IncompleteListingError as error:
+                raise S3Error(str(error)) from error
+            query["continuation-token"] = token
 
     def keep_versions(self) -> None:
         """Turn versioning on."""

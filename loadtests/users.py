@@ -255,13 +255,7 @@ class Listing(S3User):
         self.timed("ListObjectsV2", self._list_all)
 
     def _list_all(self) -> bool:
-        keys: list[str] = []
-        token = ""
-        while True:
-            page, token = self.s3.list_page(f"{self.name}/", token=token, count_max=100)
-            keys += page
-            if not token:
-                break
+        keys = self.s3.list_keys(f"{self.name}/", page_size=100)
         if keys != sorted(self.held):
             wrong = f"{len(keys)} keys listed, {len(self.held)} written"
             self.work.recording.wrong_bytes.append(f"listing of {self.name}: {wrong}")
@@ -272,7 +266,7 @@ class Listing(S3User):
     def list_folders(self) -> None:
         """List what lies under the first delimiter."""
         self.timed(
-            "ListObjectsV2 (folders)", lambda: self.s3.list_page(f"{self.name}/", delimiter="/")
+            "ListObjectsV2 (folders)", lambda: self.s3.list_keys(f"{self.name}/", delimiter="/")
         )
 
 

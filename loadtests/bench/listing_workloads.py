@@ -14,6 +14,7 @@ from loadtests.bench.http_load import LoadError, Request, Script, run_scripts
 from loadtests.bench.signing import Signer
 from loadtests.bench.store import CONNECTION_COUNT, Store, once
 from loadtests.bench.workloads import Staged
+from rucket_platform.clients.listings import keys_of
 
 LETTERS = "abcdefghijklmnopqrst"
 FOLDERS_PER_LETTER = 50
@@ -102,7 +103,7 @@ def put_listed(store: Store, object_count: int) -> None:
     prefix = listed_prefix(object_count)
     done = f"{prefix.rstrip('/')}.complete"
     s3 = store.s3()
-    if s3.list_objects_v2(Bucket=store.listed_bucket, Prefix=done)["KeyCount"]:
+    if any(keys_of(s3, Bucket=store.listed_bucket, Prefix=done)):
         return
     in_folder = object_count // FOLDER_COUNT
     names = folders()

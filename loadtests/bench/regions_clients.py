@@ -5,13 +5,14 @@ other.
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
-from itertools import count
+from itertools import count, islice
 from queue import PriorityQueue
 from typing import NamedTuple, Self
 
 from loadtests.bench.http_load import LoadError, Request, Script, run_scripts
 from loadtests.bench.signing import EMPTY_SHA256
 from loadtests.bench.store import Store, object_key
+from rucket_platform.clients.listings import keys_of
 
 WRITER_COUNT = 16
 READER_COUNT = 8
@@ -241,13 +242,14 @@ class Listing:
         """Go on from the last one that was there; returns up to where all are."""
         while self.whole_count < object_count:
             last = object_key(self._prefix, self.whole_count - 1)
-            listed = self._s3.list_objects_v2(
+            listed = keys_of(
+                self._s3,
                 Bucket=self._bucket,
                 Prefix=f"{self._prefix}/",
                 StartAfter=last if self.whole_count else f"{self._prefix}/",
                 MaxKeys=PAGE_SIZE,
             )
-            keys = [row["Key"] for row in listed.get("Contents", [])]
+            keys = list(islice(listed, PAGE_SIZE))
             before = self.whole_count
             self.whole_count += whole_until(keys, self._prefix, self.whole_count)
             if self.whole_count - before < PAGE_SIZE:
@@ -265,14 +267,8 @@ def whole_until(keys: Sequence[str], prefix: str, first: int) -> int:
 
 def list_numbers(store: Store, prefix: str) -> set[int]:
     """The numbers of all objects that there are."""
-    pages = (
-        store.s3()
-        .get_paginator("list_objects_v2")
-        .paginate(Bucket=store.bucket, Prefix=f"{prefix}/")
-    )
-    return {
-        int(row["Key"].rpartition("/")[2]) for page in pages for row in page.get("Contents", [])
-    }
+    keys = keys_of(store.s3(), Bucket=store.bucket, Prefix=f"{prefix}/")
+    return {int(key.rpartition("/")[2]) for key in keys}
 
 
 def _sleep_until(moment_s: float) -> None:

@@ -17,6 +17,7 @@ from mypy_boto3_s3 import S3Client
 from loadtests.bench.endpoints import Endpoint, EndpointError
 from loadtests.bench.http_load import LoadError, Request, Script, run_scripts
 from loadtests.bench.signing import UNSIGNED_PAYLOAD, Signer
+from rucket_platform.clients.listings import pages_of
 
 CONNECTION_COUNT = 16
 BODY_COUNT = 8
@@ -141,12 +142,12 @@ class Store:
 
     def _remove_bucket(self) -> None:
         s3 = self.s3()
-        for upload_page in s3.get_paginator("list_multipart_uploads").paginate(Bucket=self.bucket):
+        for upload_page in pages_of(s3, "list_multipart_uploads", Bucket=self.bucket):
             for upload in upload_page.get("Uploads", []):
                 s3.abort_multipart_upload(
                     Bucket=self.bucket, Key=upload["Key"], UploadId=upload["UploadId"]
                 )
-        for page in s3.get_paginator("list_objects_v2").paginate(Bucket=self.bucket):
+        for page in pages_of(s3, "list_objects_v2", Bucket=self.bucket):
             rows = page.get("Contents", [])
             if rows:
                 s3.delete_objects(

@@ -11,7 +11,7 @@ import re
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
-from itertools import count
+from itertools import count, islice
 from typing import Protocol
 
 from typing_extensions import override
@@ -20,6 +20,7 @@ from loadtests.bench.arguments import format_size
 from loadtests.bench.http_load import LoadError, Measured, Request, Script, run_scripts
 from loadtests.bench.signing import Signer
 from loadtests.bench.store import CONNECTION_COUNT, Store, body_of, check_content, object_key
+from rucket_platform.clients.listings import keys_of
 
 MIB = 1024 * 1024
 VERIFY_EVERY = 64
@@ -209,10 +210,11 @@ class DeleteObjects:
                 deleted.extend(batches[number])
 
         def verify() -> None:
-            listed = store.s3().list_objects_v2(Bucket=store.bucket, Prefix=f"{prefix}/")
+            keys = keys_of(store.s3(), Bucket=store.bucket, Prefix=f"{prefix}/")
+            found = len(list(islice(keys, 1000)))
             left = min(1000, self.object_count - len(deleted))
-            if listed["KeyCount"] != left:
-                raise LoadError(f"{store.name}: {listed['KeyCount']} keys left, not {left}")
+            if found != left:
+                raise LoadError(f"{store.name}: {found} keys left, not {left}")
 
         return Staged(
             run=lambda seconds: run_scripts(store.endpoint, _each(script), seconds), verify=verify

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
 import typer
 
 from rucket.cli.admin_client import DEFAULT_ENDPOINT, AdminClient, open_admin_client
-from rucket.model.errors import ConfigurationError
+from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.runtime.system import SystemClock
 
 if TYPE_CHECKING:
@@ -80,14 +80,25 @@ def given(**fields: str | None) -> dict[str, Any]:
 
 
 def pages(client: AdminClient, *path: str) -> Iterator[dict[str, Any]]:
-    """The answers to a question whose answer comes in pages."""
+    """Yields every page of a paginated response.
+
+    Raises:
+        OperatingError: the server repeated a marker, so the listing would never end.
+    """
     after = ""
+    seen: set[str] = set()
     while True:
         answer = client.request("GET", *path, query={"after": after})
         yield answer
         after = answer["next"]
         if not after:
             return
+        if after in seen:
+            raise OperatingError(
+                f"the listing of {'/'.join(path)} is incomplete: the server repeated a marker. "
+                "Check for a proxy that drops query parameters or caches responses."
+            )
+        seen.add(after)
 
 
 def moment(milliseconds: int | None) -> str:

@@ -28,7 +28,8 @@ Sign = Callable[[str, str, str], dict[str, str]]
 
 ANSWER_S: Final = 10.0
 ANSWER_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
-PAGES_MAX: Final = 10
+PAGES_MAX: Final = 200
+"""EC2 applies filters after paging, so a large account can return many empty pages."""
 
 _VERSION: Final = "2016-11-15"
 _INSTANCE: Final = ("reservationSet", "item", "instancesSet", "item")
@@ -103,15 +104,19 @@ class Ec2Members(MemberFinder):
         Raises:
             _NoAnswerError: they aren't told.
         """
-        instances: list[_Instance] = []
+        instances: dict[str, _Instance] = {}
+        tokens: set[str] = set()
         token = ""
         for _ in range(PAGES_MAX):
             answer = _Answer(self._ask(token))
-            instances += answer.instances
+            instances |= {instance.id: instance for instance in answer.instances}
             token = answer.next_token
             if not token:
-                return sorted(instances, key=lambda instance: instance.id)
-        raise _NoAnswerError("names instances without end")
+                return sorted(instances.values(), key=lambda instance: instance.id)
+            if token in tokens:
+                raise _NoAnswerError("repeated a NextToken, so its list of instances is incomplete")
+            tokens.add(token)
+        raise _NoAnswerError(f"returned more than {PAGES_MAX} pages of instances")
 
     def _ask(self, token: str) -> bytes:
         parameters = {

@@ -41,6 +41,7 @@ from rucket.state.causality import IN_PLACE
 from rucket.state.object_lock import is_stricter
 from rucket.state.object_versions import find_version, name_of
 from rucket.wire.header_text import encode_text
+from rucket.wire.listing_progress import IncompleteListingError, ListingProgress, is_truncated
 from rucket.wire.object_request import ORIGINAL, REPLICATION_STATUS
 from rucket.wire.s3_peer import ANSWER_SIZE_BYTES_MAX
 from rucket.wire.timestamps import format_exact_iso8601
@@ -177,32 +178,45 @@ class RemoteTarget:
 
     async def list_versions(self, place: Place, key: str) -> Sequence[ReplicaThere]:
         """See `ReplicaTarget.list_versions`."""
-        found: list[ReplicaThere] = []
+        found: dict[ReplicaThere, None] = {}  # ordered, and without entries that pages repeat
         query = {"versions": "", "prefix": key, "encoding-type": "url"}
+        marker: dict[str, str] = {}
+        progress = ListingProgress()
         while True:
-            answer = await self.peer.ask("GET", place.bucket, query=query)
+            answer = await self.peer.ask("GET", place.bucket, query=query | marker)
             try:
                 page = parse_document(answer.body, "ListVersionsResult", ANSWER_SIZE_BYTES_MAX)
                 versions = [
                     each for each in page.children if each.name in {"Version", "DeleteMarker"}
                 ]
                 own = [each for each in versions if unquote_plus(each.required_text("Key")) == key]
-                found += [
+                count_before = len(found)
+                found |= dict.fromkeys(
                     ReplicaThere(
                         (each.optional_text("ETag") or "").strip('"'),
                         each.required_text("VersionId"),
                         each.name == "DeleteMarker",
                     )
                     for each in own
-                ]
-                if page.optional_text("IsTruncated") != "true" or len(own) < len(versions):
-                    return found
-                query |= {
-                    "key-marker": unquote_plus(page.required_text("NextKeyMarker")),
-                    "version-id-marker": page.required_text("NextVersionIdMarker"),
-                }
+                )
+                # The key sorts before all longer keys that it is a prefix of.
+                if not is_truncated(page, "NextKeyMarker") or len(own) < len(versions):
+                    return list(found)
+                marker = {}
+                if next_key := page.optional_text("NextKeyMarker"):
+                    marker["key-marker"] = unquote_plus(next_key)
+                    if next_version := page.optional_text("NextVersionIdMarker"):
+                        marker["version-id-marker"] = next_version
+                    elif marker["key-marker"] == key and own:
+                        # A key marker alone would skip the key's remaining versions.
+                        marker["version-id-marker"] = own[-1].required_text("VersionId")
+                progress.advance(marker, has_new_entries=len(found) > count_before)
             except S3Error as error:
                 raise ReplicaRefusedError("it lists versions in a form of its own") from error
+            except IncompleteListingError as error:
+                raise ReplicaRefusedError(
+                    f"the listing of versions in bucket {place.bucket} is incomplete: {error}"
+                ) from error
 
     def _check_owner(self, source: SourceVersion) -> None:
         settings, owner_id = self.gateway.settings, source.bucket.owner_id

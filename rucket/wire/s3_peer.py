@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import re
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -47,6 +48,26 @@ _TRANSIT_CODES: Final = frozenset(
     XAmzContentSHA256Mismatch
     """.split()
 )
+
+_REGION_CODES: Final = frozenset(
+    """
+    AuthorizationHeaderMalformed IllegalLocationConstraintException InvalidRegion PermanentRedirect
+    """.split()
+)
+_REGION: Final = re.compile(r"[A-Za-z0-9-]{1,64}")
+_REGION_IN_BODY: Final = re.compile(rb"<Region>([^<]*)</Region>")
+
+
+class WrongRegionError(ReplicaRefusedError):
+    """A request was signed for the wrong region, or sent to the endpoint of the wrong region.
+
+    Args:
+        region: the region that the server expects; empty if it names none.
+    """
+
+    def __init__(self, message: str, code: str, region: str) -> None:
+        super().__init__(message, code)
+        self.region = region
 
 
 @dataclass(frozen=True, slots=True)
@@ -190,7 +211,17 @@ def _checked(answer: PeerAnswer) -> PeerAnswer:
         raise TargetAwayError(text, needs_mending=needs_mending)
     if answer.status == 500 or not is_error or code in _TRANSIT_CODES:  # noqa: PLR2004
         raise TargetFailedError(text)
+    if code in _REGION_CODES or answer.status == 301:  # noqa: PLR2004
+        raise WrongRegionError(text, code, _expected_region(answer))
     raise ReplicaRefusedError(text, code)
+
+
+def _expected_region(answer: PeerAnswer) -> str:
+    named = _REGION_IN_BODY.search(answer.body)
+    region = answer.headers.get("x-amz-bucket-region") or (
+        named[1].decode("latin-1") if named else ""
+    )
+    return region if _REGION.fullmatch(region) else ""
 
 
 def _error_of(body: bytes) -> tuple[str, str]:

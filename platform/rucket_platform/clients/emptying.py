@@ -9,16 +9,16 @@ from urllib.parse import unquote_plus
 
 from botocore.exceptions import ClientError
 
+from rucket_platform.clients.listings import pages_of
 from rucket_platform.errors import ResourceRefused
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterator
 
     from mypy_boto3_s3.client import S3Client
     from mypy_boto3_s3.type_defs import (
         DeleteTypeDef,
         ErrorTypeDef,
-        MultipartUploadTypeDef,
         ObjectIdentifierTypeDef,
     )
 
@@ -113,17 +113,10 @@ def _protection(client: S3Client, bucket: str, version: Any) -> str:
 
 
 def _abort_uploads(client: S3Client, bucket: str) -> None:
-    uploads: Sequence[MultipartUploadTypeDef] = ()
-    while True:
-        before = uploads
-        # Without markers: what was listed is gone. SDKs ask for, and undo, the encoding of
-        # keys in listings of objects alone.
-        answer = client.list_multipart_uploads(Bucket=bucket, EncodingType="url")
-        uploads = answer.get("Uploads", [])
-        if not uploads or uploads == before:
-            return
-        decode = unquote_plus if answer.get("EncodingType") == "url" else str
-        for upload in uploads:
+    # SDKs request and undo the encoding of keys only in listings of objects.
+    for page in pages_of(client, "list_multipart_uploads", Bucket=bucket, EncodingType="url"):
+        decode = unquote_plus if page.get("EncodingType") == "url" else str
+        for upload in page.get("Uploads", []):
             client.abort_multipart_upload(
                 Bucket=bucket, Key=decode(upload["Key"]), UploadId=upload["UploadId"]
             )
@@ -132,7 +125,7 @@ def _abort_uploads(client: S3Client, bucket: str) -> None:
 def _pages_of_versions(client: S3Client, bucket: str) -> Iterator[list[ObjectIdentifierTypeDef]]:
     """Versions and delete markers, or the objects of a server that keeps none."""
     try:
-        for listed in client.get_paginator("list_object_versions").paginate(Bucket=bucket):
+        for listed in pages_of(client, "list_object_versions", Bucket=bucket):
             page: list[ObjectIdentifierTypeDef] = [
                 {"Key": entry["Key"], "VersionId": entry["VersionId"]}
                 for entry in (*listed.get("Versions", []), *listed.get("DeleteMarkers", []))
@@ -142,7 +135,7 @@ def _pages_of_versions(client: S3Client, bucket: str) -> Iterator[list[ObjectIde
     except ClientError as error:
         if error.response["ResponseMetadata"]["HTTPStatusCode"] not in _WITHOUT_VERSIONS:
             raise
-        for answer in client.get_paginator("list_objects_v2").paginate(Bucket=bucket):
+        for answer in pages_of(client, "list_objects_v2", Bucket=bucket):
             page = [{"Key": entry["Key"]} for entry in answer.get("Contents", [])]
             if page:
                 yield page

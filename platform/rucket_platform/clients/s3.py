@@ -13,6 +13,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from rucket_platform.clients.authority import authority_file
 from rucket_platform.clients.bucket_settings import in_order, read_setting, write_setting
 from rucket_platform.clients.emptying import empty_bucket
+from rucket_platform.clients.listings import IncompleteListingError, pages_of
 from rucket_platform.errors import ResourceRefused, ServerUnreachable
 
 if TYPE_CHECKING:
@@ -78,7 +79,7 @@ class Buckets:
             ServerUnreachable: The region doesn't answer.
         """
         try:
-            answer = self._client.list_buckets()
+            pages = list(pages_of(self._client, "list_buckets"))
         except ClientError as error:
             detail = error.response.get("Error", {})
             raise ResourceRefused(
@@ -86,7 +87,7 @@ class Buckets:
             ) from error
         except BotoCoreError as error:
             raise self._unreachable(error) from error
-        return [bucket["Name"] for bucket in answer.get("Buckets", [])]
+        return [bucket["Name"] for page in pages for bucket in page.get("Buckets", [])]
 
     def exists(self, bucket: str) -> bool:
         """Tell whether the bucket is there and ours.
@@ -194,6 +195,8 @@ class Buckets:
         )
 
     def _unreachable(self, error: BotoCoreError) -> ServerUnreachable:
+        if isinstance(error, IncompleteListingError):
+            return ServerUnreachable(f"the region at {self._endpoint}: {error}")
         return ServerUnreachable(f"the region at {self._endpoint} does not answer: {error}")
 
 

@@ -39,8 +39,9 @@ def lines_for(region: RegionOutputs, stack: str) -> list[str]:
         f":s3,provider=Other,env_auth=true,region={region.s3_region},endpoint='{endpoint}':{bucket}"
     )
     script = (
-        f"import boto3; print(boto3.client('s3', endpoint_url='{endpoint}')"
-        f".list_objects_v2(Bucket='{bucket}')['KeyCount'], 'objects')"
+        f"import boto3; print(sum(page['KeyCount'] for page in boto3.client('s3', "
+        f"endpoint_url='{endpoint}').get_paginator('list_objects_v2')"
+        f".paginate(Bucket='{bucket}')), 'objects')"
     )
     # Other than the rest, it doesn't go by the variable.
     trusted = '--ca-cert "$AWS_CA_BUNDLE" ' if region.authority else ""

@@ -50,6 +50,15 @@ def test_a_tag_may_have_the_names_and_answers_may_come_in_pages(api) -> None:
     assert len(api.questions) == 2
 
 
+def test_many_pages_are_followed(api) -> None:
+    """EC2 applies filters after paging, so a few members can take many pages."""
+    tags = api.instances[0].tags
+    api.instances = [Instance(f"i-{n}", f"10.0.0.{n}", f"node-{n}", tags) for n in range(1, 16)]
+    api.page_size = 1
+
+    assert len(_find(api).members) == 15
+
+
 def test_keys_that_are_refused_are_told_without_them(api) -> None:
     """With what the API says of it."""
     found = _find(api, secret="another secret")
@@ -70,7 +79,7 @@ def test_keys_that_are_refused_are_told_without_them(api) -> None:
         (b"<DescribeInstancesResponse/>", "no running instance has the tag rucket="),
         (
             b"<DescribeInstancesResponse><nextToken>1</nextToken></DescribeInstancesResponse>",
-            "without end",
+            "repeated a NextToken",
         ),
         (b" " * (4 * 1024 * 1024 + 1), "says more than"),
     ],

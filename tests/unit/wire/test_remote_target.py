@@ -18,7 +18,7 @@ from rucket.service.bucket_replication.targets import (
 from rucket.state.causality import IN_PLACE
 from rucket.wire import remote_target
 from rucket.wire.remote_target import RemoteTarget
-from rucket.wire.s3_peer import S3Peer
+from rucket.wire.s3_peer import S3Peer, WrongRegionError
 from rucket.wire.sigv4.signer import SigningCredentials
 from tests.unit.service.actions import put
 from tests.unit.service.world import World, find_current
@@ -167,7 +167,7 @@ def test_all_that_changes_in_place_is_brought_there_but_acls():
         ((200, b"<Error><Code>InternalError</Code></Error>"), TargetFailedError),
         ((403, b"<Error><Code>AccessDenied</Code></Error>"), ReplicaRefusedError),
         ((404, b"<Error><Code>NoSuchBucket</Code></Error>"), ReplicaRefusedError),
-        ((301, b""), ReplicaRefusedError),
+        ((301, b""), WrongRegionError),
     ],
     ids=str,
 )
@@ -179,3 +179,38 @@ def test_what_passes_is_told_from_what_stays(answer, error):
     with pytest.raises(error) as raised:
         _send(server)
     assert type(raised.value) is error
+
+
+def _versions_page(version_id="", next_version=None, *, is_truncated=True):
+    body = f"<IsTruncated>{str(is_truncated).lower()}</IsTruncated>"
+    if version_id:
+        body += f"<Version><Key>a+key</Key><VersionId>{version_id}</VersionId></Version>"
+    if next_version is not None:
+        body += "<NextKeyMarker>a+key</NextKeyMarker>"
+        body += f"<NextVersionIdMarker>{next_version}</NextVersionIdMarker>"
+    return 200, f"<ListVersionsResult>{body}</ListVersionsResult>".encode()
+
+
+def _list_versions(pages):
+    world, server = World(), _Server()
+    server.answers = pages
+    peer = S3Peer(server, SigningCredentials("AKID", "secret"), world.tasks, world.gateway.clock)
+    target = RemoteTarget(world.gateway, "far", peer, lambda _: 0.0)
+    return [each.version_id for each in world.run(target.list_versions(_PLACE, "a key"))]
+
+
+def test_versions_are_listed_across_empty_pages():
+    """A page may also lack the version marker."""
+    last = _versions_page("3", is_truncated=False)
+    pages = [_versions_page("1", "1"), _versions_page("", "x"), _versions_page("2", ""), last]
+
+    assert _list_versions(pages) == ["1", "2", "3"]
+
+
+@pytest.mark.parametrize(
+    ("markers", "reason"), [(["a", "b", "a"], "repeated"), ([None], "no continuation token")]
+)
+def test_a_listing_of_versions_that_cannot_end_is_an_error(markers, reason):
+    """It is neither requested for ever nor treated as complete."""
+    with pytest.raises(ReplicaRefusedError, match=reason):
+        _list_versions([_versions_page("", marker) for marker in markers])

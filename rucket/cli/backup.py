@@ -69,7 +69,9 @@ def backup(
     ] = False,
     recheck: Annotated[
         bool,
-        typer.Option("--recheck", help="Check that all blobs copied earlier are still there."),
+        typer.Option(
+            "--recheck", help="Request every blob on the target instead of relying on its listing."
+        ),
     ] = False,
 ) -> None:
     """Make a backup while the server runs."""
@@ -110,6 +112,8 @@ def _print_made(place: str, made: MadeBackup) -> None:
     )
     for name in made.expired:
         typer.echo(f"removed backup {name}")
+    for name in made.damaged:
+        typer.echo(f"older backup {name} cannot be restored, because rows are missing")
     if made.expiry_problem:
         typer.echo(f"older backups can't be removed: {made.expiry_problem}")
     for blob_id, why in made.problems.items():

@@ -25,6 +25,8 @@ from rucket.cluster.placement import has_only_share
 from rucket.daemon.backup_files import (
     DEVICES,
     FILES,
+    list_small_files,
+    read_backup_file,
     read_devices,
     read_node_files,
     settle_small_files,
@@ -36,6 +38,7 @@ from rucket.daemon.devices import open_node_devices
 from rucket.daemon.garbage_gate import LOCK, GarbageGate, locked_for_backup
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import (
+    BackupTargetError,
     ConfigurationError,
     CorruptionError,
     DeviceError,
@@ -53,6 +56,8 @@ from rucket.store.backup_manifest import (
     read_manifest,
     write_manifest,
 )
+from rucket.store.backups.directory_target import DirectoryTarget
+from rucket.store.backups.removal import References, remove_from_target
 from rucket.store.blobs.file_blobs import FileBlobs, FileBlobWriter
 from rucket.store.checkpoints.files import read_checkpoint, write_checkpoint
 from rucket.store.index.sqlite_index import SqliteIndexReader
@@ -225,9 +230,11 @@ def write_backup(
         write_small_files(disk, directory, source.files),
         copying.missing,
     )
+    retained = _confirm(disk, directory, manifest)
     write_manifest(disk, directory, manifest)
+    _confirm_manifest(disk, directory, manifest)
     settle_small_files(disk, directory, source.files)
-    _remove_others(disk, directory, checkpoint)
+    _remove_replaced(disk, directory, manifest, retained)
     forgotten_count = len(copying.missing) - len(copying.problems)
     return BackupReport(manifest, copying.copied_count, forgotten_count, copying.problems)
 
@@ -359,21 +366,64 @@ def _refuse_share(snapshot: Snapshot) -> None:
         )
 
 
-def _remove_others(disk: Disk, directory: str, checkpoint: CheckpointFile) -> None:
-    """Removes files that only an earlier backup needs."""
-    checkpoints = posixpath.dirname(checkpoint.path)
-    for name in disk.list_directory(checkpoints):
-        if name != posixpath.basename(checkpoint.path):
-            disk.remove(posixpath.join(checkpoints, name))
+def _confirm(disk: Disk, directory: str, manifest: BackupManifest) -> References:
+    """Confirms that every file that a manifest references exists, and returns those files."""
+    checkpoint = posixpath.join(CHECKPOINTS, manifest.checkpoint)
+    references = References({checkpoint, *(f"{FILES}/{name}" for name in manifest.files)})
+    blobs, missing = blobs_of_backup(disk, directory), set(manifest.missing_blobs)
+    try:
+        for name, check in manifest.files.items():
+            read_backup_file(disk, directory, name, check)
+        for blob_id in named_blobs(disk, posixpath.join(directory, checkpoint)):
+            references.blobs.add(blob_id)
+            if blob_id.hex() not in missing:
+                blobs.open(blob_id).close()
+    except (FileNotFoundError, CorruptionError) as error:
+        raise _lost(directory, str(error)) from error
+    return references
+
+
+def _confirm_manifest(disk: Disk, directory: str, manifest: BackupManifest) -> None:
+    try:
+        found = read_manifest(disk, directory)
+    except (FileNotFoundError, CorruptionError) as error:
+        raise _lost(directory, str(error)) from error
+    if found != manifest:
+        raise _lost(directory, MANIFEST_NAME)
+
+
+def _lost(directory: str, what: str) -> BackupTargetError:
+    return BackupTargetError(
+        f"the backup failed: a file that was stored in {directory} is now missing or damaged "
+        f"({what}). Check the disk and any program that deletes files there, then run the backup "
+        "again."
+    )
+
+
+def _remove_replaced(
+    disk: Disk, directory: str, manifest: BackupManifest, retained: References
+) -> None:
+    """Removes the files of the backups that this manifest has replaced.
+
+    The directory holds a single backup, so every other checkpoint, blob and small file is retired.
+    """
+    target = DirectoryTarget(disk, directory)
+
+    def remove(name: str, retired: References) -> None:
+        if name not in retained:
+            remove_from_target(target, name, retained=retained, retired=retired)
+
+    checkpoints = disk.list_directory(posixpath.join(directory, CHECKPOINTS))
+    names = [posixpath.join(CHECKPOINTS, name) for name in checkpoints]
+    for name in (*list_small_files(disk, directory, manifest.files), *names):
+        remove(name, References({name}))
     blobs = blobs_of_backup(disk, directory)
-    named = named_blobs(disk, checkpoint.path)
-    next_named = next(named, None)
     after: BlobId | None = None
     with suppress(FileNotFoundError):
         while found := blobs.list_ids(after, _IDS_PER_LIST):
+            retired = References()
             for blob_id, _ in found:
-                while next_named is not None and next_named < blob_id:
-                    next_named = next(named, None)
-                if blob_id != next_named:
-                    blobs.delete(blob_id)
+                if blob_id not in retained.blobs:
+                    retired.blobs.add(blob_id)
+                    remove(posixpath.relpath(blobs.path(blob_id), directory), retired)
             after = found[-1][0]

@@ -24,7 +24,7 @@ from rucket.model.errors import CorruptionError
 from rucket.store.small_documents import read_small_file, replace_small_file
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterable, Mapping
 
     from rucket.ports.disk import Disk
 
@@ -91,16 +91,22 @@ def write_small_files(disk: Disk, directory: str, files: Mapping[str, bytes]) ->
 
 
 def settle_small_files(disk: Disk, directory: str, files: Mapping[str, bytes]) -> None:
-    """Gives everything its own name, once the new manifest is in place, and removes the rest."""
+    """Stores every file under its own name, after the new manifest is in place."""
     for name, data in files.items():
         path = posixpath.join(directory, FILES, name)
         if _read(disk, path) != data:
             replace_small_file(disk, path, data)
-    for folder in {posixpath.dirname(posixpath.join(directory, FILES, name)) for name in files}:
-        for entry in disk.list_directory(folder):
-            path = posixpath.join(folder, entry)
-            if entry != KEYS and posixpath.relpath(path, f"{directory}/{FILES}") not in files:
-                disk.remove(path)
+
+
+def list_small_files(disk: Disk, directory: str, names: Iterable[str]) -> list[str]:
+    """All files in the folders of these small files, by their paths below the backup."""
+    folders = sorted({posixpath.dirname(posixpath.join(FILES, name)) for name in names})
+    return [
+        posixpath.join(folder, entry)
+        for folder in folders
+        for entry in disk.list_directory(posixpath.join(directory, folder))
+        if entry != KEYS
+    ]
 
 
 def _coming(path: str, check: int) -> str:

@@ -37,12 +37,8 @@ from rucket.state.rows import applied_position, ordered, prefix_end
 from rucket.store.backup_manifest import MANIFEST_NAME
 from rucket.store.backups.blob_pieces import BackedUpBlobs
 from rucket.store.backups.directory_target import DirectoryTarget
-from rucket.store.backups.making import (
-    BackupPorts,
-    complete_backups,
-    expire_backups,
-    make_backup,
-)
+from rucket.store.backups.expiry import expire_backups
+from rucket.store.backups.making import BackupPorts, complete_backups, make_backup
 from rucket.store.backups.manifest import ClusterBackup, name_at, read_backup, time_of
 from rucket.store.backups.row_chunks import read_chunk
 from rucket.store.backups.verifying import damages_of
@@ -50,7 +46,8 @@ from rucket.store.checkpoints.files import read_checkpoint, write_checkpoint
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
 from rucket.store.lease_files import LeaseFile
 from rucket.store.rebuilding import put_rows
-from rucket.wire.s3_backup_target import S3BackupTarget, S3Place
+from rucket.wire.s3_backup_bucket import S3Place
+from rucket.wire.s3_backup_target import S3BackupTarget
 from rucket.wire.s3_peer import S3Peer
 from rucket.wire.sigv4.signer import SigningCredentials
 
@@ -78,12 +75,14 @@ class MadeBackup:
     Attributes:
         problems: why blobs are missing from it, by id.
         expiry_problem: why older backups couldn't be removed.
+        damaged: older backups that cannot be restored because rows are missing.
     """
 
     backup: ClusterBackup
     problems: dict[str, str] = field(default_factory=dict)
     expired: list[str] = field(default_factory=list)
     expiry_problem: str = ""
+    damaged: list[str] = field(default_factory=list)
 
 
 def open_target(
@@ -158,7 +157,7 @@ async def back_up_cluster(
         with _scratch(settings) as scratch:
             before = await run(complete_backups, target)
             # Names are in the order of backups, even where a clock was wrong.
-            newest_ms = time_of(before[-1]) if before else 0
+            newest_ms = max(map(time_of, before), default=0)
             created_ms = max(gateway.clock.wall_ms(), newest_ms + 1)
             checkpoint = await run(_dump, index_path, scratch, bool(before))
             sealing_key = gateway.settings.sealing_key
@@ -174,16 +173,12 @@ async def back_up_cluster(
             backup, problems = await make_backup(
                 BackupPorts(target, tasks, gateway.blobs, throttle.wait_s),
                 begun,
-                read_checkpoint(OsDisk(), checkpoint.path),
+                lambda: read_checkpoint(OsDisk(), checkpoint.path),
                 skip_damaged=skip_damaged,
                 trusts_target=trusts_target,
             )
-        made = MadeBackup(backup, problems)
-        try:
-            made.expired = await run(expire_backups, target, keep)
-        except CorruptionError as error:
-            made.expiry_problem = str(error)
-        return made
+        expiry = await run(expire_backups, target, keep, [*before, backup.name])
+        return MadeBackup(backup, problems, expiry.removed, expiry.problem, expiry.damaged)
 
 
 def _dump(index_path: str, scratch: str, has_backups: bool) -> CheckpointFile:  # noqa: FBT001
@@ -355,7 +350,8 @@ def verify_cluster_backup(place: str, target: BackupTarget, progress: Progress) 
                 report.add(Area.BLOBS, f"backup {name}: {what}", why)
     if report.problems:
         report.repairs.append(
-            "Backup: remove the damaged files that are named, and run rucket backup --recheck: it "
-            "copies what isn't there, as far as the store still has it."
+            "Backup: delete the damaged files that are named above, then run rucket backup. It "
+            "copies every missing file that the store still has. An older backup that is still "
+            "damaged afterwards cannot be repaired, and expires like any other backup."
         )
     return report

@@ -51,7 +51,7 @@ class ConfiguredBackups(Backups):
             names = await self._tasks.run_blocking(complete_backups, self._open_target())
         if not names:
             return None
-        newest_ms = time_of(names[-1])
+        newest_ms = max(map(time_of, names))
         self._metrics.seen(newest_ms)
         return newest_ms
 
@@ -77,6 +77,8 @@ class ConfiguredBackups(Backups):
                 backup.name,
                 len(made.problems),
             )
+        for name in made.damaged:
+            _logger.warning("older backup %s cannot be restored, because rows are missing", name)
         if made.expiry_problem:
             _logger.warning("older backups can't be removed: %s", made.expiry_problem)
 

@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 
 LOOK_S: Final = 60.0
 _MS_PER_S: Final = 1000
+_PROMPT_ATTEMPTS: Final = 3
+_BACKOFF_S: Final = 15 * 60.0
 
 
 class Backups(Protocol):
@@ -53,6 +55,9 @@ class BackupSchedule:
         self._interval_s = interval_s
         self._made_s = -math.inf
         self._is_wanted = False
+        self._failure: OperatingError | None = None
+        self._failure_count = 0
+        self._failed_s = -math.inf
 
     def job(self) -> Job:
         """The steps, with their schedule."""
@@ -69,6 +74,7 @@ class BackupSchedule:
     def hurry(self) -> None:
         """Has the next step make a backup, due or not."""
         self._is_wanted = True
+        self._failure_count = 0
 
     async def step(self) -> float:
         """Makes a backup if one is due; returns how long there is nothing to do.
@@ -76,6 +82,7 @@ class BackupSchedule:
         Raises:
             OperatingError: it couldn't be made.
         """
+        self._raise_during_backoff()
         try:
             newest_ms = await self._backups.newest_ms()
             if newest_ms is not None and not self._is_wanted:
@@ -85,9 +92,25 @@ class BackupSchedule:
                     age_s = self._clock.monotonic_s() - self._made_s
                 if age_s < self._interval_s:
                     return min(LOOK_S, self._interval_s - age_s)
-            await self._backups.make()
+            await self._make()
         except OperatingError:
             self._observer.failed()
             raise
         self._is_wanted, self._made_s = False, self._clock.monotonic_s()
         return 0.0
+
+    async def _make(self) -> None:
+        try:
+            await self._backups.make()
+        except OperatingError as error:
+            self._failure, self._failed_s = error, self._clock.monotonic_s()
+            self._failure_count += 1
+            raise
+        self._failure, self._failure_count = None, 0
+
+    def _raise_during_backoff(self) -> None:
+        """Spaces out failing attempts, because Object Lock retains what each attempt writes."""
+        if self._failure is not None and self._failure_count >= _PROMPT_ATTEMPTS:
+            age_s = self._clock.monotonic_s() - self._failed_s
+            if age_s < min(_BACKOFF_S, self._interval_s):
+                raise self._failure.with_traceback(None)

@@ -2,12 +2,28 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
     from contextlib import AbstractContextManager
 
     from rucket.ports.disk import Buffer
+
+BLOBS: Final = "blobs"
+"""The folder of blob files. It has one level of subfolders, named by two hexadecimal digits."""
+
+
+class ListedFile(NamedTuple):
+    """A file in a listing.
+
+    Attributes:
+        name: the full name, including the folder.
+        size_bytes: None if the listing does not report sizes.
+    """
+
+    name: str
+    size_bytes: int | None
 
 
 class BackupTarget(Protocol):
@@ -26,6 +42,14 @@ class BackupTarget(Protocol):
         """
         ...
 
+    def check_lock(self) -> None:
+        """Confirms that the lock has been held without interruption since it was acquired.
+
+        Raises:
+            BackupTargetError: the lock is lost.
+        """
+        ...
+
     def write(self, name: str, data: Buffer) -> None:
         """Writes a file, in place of one of the same name: all of it or nothing. Durable on
         return.
@@ -41,9 +65,21 @@ class BackupTarget(Protocol):
         ...
 
     def list_names(self, folder: str) -> list[str]:
-        """The names of all files in a folder, without it, sorted; none where it is missing."""
+        """The sorted names of all files in a folder, without the folder; empty if it is missing.
+
+        Raises:
+            BackupTargetError: the listing cannot be completed. A partial list is never returned.
+        """
+        ...
+
+    def list_blob_files(self) -> Iterator[ListedFile]:
+        """Streams all files under `BLOBS`. Raises like `list_names`."""
         ...
 
     def remove(self, name: str) -> None:
-        """Removes a file; harmless where there is none."""
+        """Removes a file if it exists. Only `remove_from_target` may call this.
+
+        Raises:
+            BackupTargetError: the target refuses, or the lock is lost.
+        """
         ...

@@ -1,59 +1,37 @@
-"""The `BackupTarget` port on a bucket of another S3 store.
-
-The server that makes a backup there holds ``LOCK``: an object that it writes again all the time, on
-condition that it is still its own. A lock that stays the same has lost its holder, and is taken
-over.
-"""
+"""The `BackupTarget` port on a bucket of another S3 store."""
 
 from __future__ import annotations
 
-from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Final, NamedTuple
+from contextlib import suppress
+from typing import TYPE_CHECKING
 
 from rucket.model.errors import BackupTargetError, S3Error
-from rucket.service.bucket_replication.targets import ReplicaRefusedError, TargetAwayError
+from rucket.ports.backup_target import BLOBS, ListedFile
+from rucket.service.bucket_replication.targets import ReplicaRefusedError
+from rucket.wire.listing_progress import IncompleteListingError, ListingProgress, is_truncated
+from rucket.wire.s3_backup_bucket import BackupBucket, S3Place
+from rucket.wire.s3_backup_lock import PERIOD_S, S3BackupLock
 from rucket.wire.s3_peer import ANSWER_SIZE_BYTES_MAX
 from rucket.wire.xml.reader import parse_document
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
+    from collections.abc import Callable, Iterator
+    from contextlib import AbstractContextManager
 
     from rucket.ports.disk import Buffer
-    from rucket.ports.http_peer import PeerAnswer
     from rucket.ports.random import Random
     from rucket.ports.threads import Threads
     from rucket.wire.s3_peer import S3Peer
-
-BEAT_S: Final = 10.0
-"""How often a lock is written again."""
-
-_BEATS_MISSED_MAX: Final = 4
-_LOCK: Final = "LOCK"
-_TOKEN_SIZE_BYTES: Final = 16
-_ATTEMPTS_MAX: Final = 5
-_RETRY_S: Final = 0.5
-_POLL_S: Final = 0.2
-_NOT_THERE: Final = frozenset({"NoSuchKey", "NotFound"})
-_TAKEN: Final = frozenset({"PreconditionFailed", "ConditionalRequestConflict", "NoSuchKey"})
-
-
-class S3Place(NamedTuple):
-    """The place of backups in another store.
-
-    Attributes:
-        prefix: of all names; ends with a slash, unless it is empty.
-    """
-
-    bucket: str
-    prefix: str
+    from rucket.wire.xml.reader import Element
 
 
 class S3BackupTarget:
     """See `BackupTarget`.
 
     Args:
-        threads: one keeps the lock.
-        random: tells holders of the lock apart.
+        threads: provides the thread that watches the lock.
+        random: provides the tokens of the lock.
+        period_s: how often the lock is checked.
     """
 
     def __init__(
@@ -63,38 +41,23 @@ class S3BackupTarget:
         threads: Threads,
         random: Random,
         sleep: Callable[[float], None],
-        beat_s: float = BEAT_S,
+        period_s: float = PERIOD_S,
     ) -> None:
-        self._peer = peer
-        self._place = place
-        self._threads = threads
-        self._random = random
-        self._sleep = sleep
-        self._beat_s = beat_s
-        self._lost_lock = ""
-        self._token = b""
+        self._prefix = place.prefix
+        self._bucket = BackupBucket(peer, place, sleep)
+        self._lock = S3BackupLock(self._bucket, threads, random, peer.clock, sleep, period_s)
 
-    @contextmanager
-    def lock(self) -> Iterator[None]:
-        """See `BackupTarget.lock`. Where a holder was killed, this waits until that is sure."""
-        self._lost_lock = ""
-        etag = self._take_lock()
-        is_over: list[bool] = []
-        ended = self._threads.signal()
-        self._threads.start(lambda: self._keep_lock(etag, is_over, ended.set), "backup-lock")
-        try:
-            yield
-        finally:
-            is_over.append(True)
-            ended.wait()
-            if not self._lost_lock:
-                with suppress(BackupTargetError):
-                    self.remove(_LOCK)
+    def lock(self) -> AbstractContextManager[None]:
+        """See `BackupTarget.lock` and `S3BackupLock.held`."""
+        return self._lock.held()
+
+    def check_lock(self) -> None:
+        """See `BackupTarget.check_lock`."""
+        self._lock.check()
 
     def write(self, name: str, data: Buffer) -> None:
         """See `BackupTarget.write`."""
-        self._refuse_without_lock()
-        self._ask("PUT", name, body=data)
+        self._bucket.request("PUT", name, body=data, before_attempt=self._lock.raise_if_lost)
 
     def read(self, name: str, size_bytes_max: int | None = None) -> bytes:
         """See `BackupTarget.read`."""
@@ -104,7 +67,13 @@ class S3BackupTarget:
             if size_bytes_max is not None:
                 left = min(left, size_bytes_max - len(found))
             headers = {"range": f"bytes={len(found)}-{len(found) + left - 1}"}
-            answer = self._ask("GET", name, headers=headers)
+            try:
+                answer = self._bucket.request("GET", name, headers=headers)
+            except BackupTargetError as error:
+                cause = error.__cause__
+                if isinstance(cause, ReplicaRefusedError) and cause.code == "InvalidRange":
+                    return found  # an empty object satisfies no range
+                raise
             found += answer.body
             whole = answer.headers.get("content-range", "").rpartition("/")[2]
             wanted = int(whole) if whole.isdecimal() else len(found)
@@ -113,119 +82,61 @@ class S3BackupTarget:
 
     def list_names(self, folder: str) -> list[str]:
         """See `BackupTarget.list_names`."""
-        prefix = f"{self._place.prefix}{folder}/"
-        names: list[str] = []
-        while True:
-            query = {"list-type": "2", "prefix": prefix}
-            if names:
-                query["start-after"] = prefix + names[-1]
-            answer = self._ask("GET", "", query)
-            try:
-                listed = parse_document(answer.body, "ListBucketResult", ANSWER_SIZE_BYTES_MAX)
-                found = [
-                    each.required_text("Key").removeprefix(prefix)
-                    for each in listed.children_named("Contents")
-                ]
-            except S3Error as error:
-                raise self._error("its listing can't be read") from error
-            names += found
-            if listed.optional_text("IsTruncated") != "true" or not found:
-                return names
+        return sorted({file.name.removeprefix(f"{folder}/") for file in self._list(folder)})
+
+    def list_blob_files(self) -> Iterator[ListedFile]:
+        """See `BackupTarget.list_blob_files`."""
+        return self._list(BLOBS)
 
     def remove(self, name: str) -> None:
-        """See `BackupTarget.remove`."""
-        self._refuse_without_lock()
-        with suppress(FileNotFoundError):
-            self._ask("DELETE", name)
-
-    def _ask(
-        self,
-        method: str,
-        name: str,
-        query: Mapping[str, str] | None = None,
-        headers: Mapping[str, str] | None = None,
-        body: Buffer = b"",
-    ) -> PeerAnswer:
-        key = self._place.prefix + name if name else ""
-        for attempt in range(1, _ATTEMPTS_MAX + 1):
-            try:
-                return self._peer.ask_here(method, self._place.bucket, key, query, headers, body)
-            except ReplicaRefusedError as error:
-                if name and error.code in _NOT_THERE:
-                    raise FileNotFoundError(name) from error
-                raise self._error(str(error)) from error
-            except TargetAwayError as error:
-                if attempt == _ATTEMPTS_MAX or error.needs_mending:
-                    raise self._error(str(error)) from error
-                self._sleep(_RETRY_S * 2**attempt)
-        raise AssertionError("the last attempt returns or raises")
-
-    def _error(self, why: str) -> BackupTargetError:
-        place = f"s3://{self._place.bucket}/{self._place.prefix}".rstrip("/")
-        return BackupTargetError(f"{place} on {self._peer.peer.host}: {why}")
-
-    # --- the lock
-
-    def _refuse_without_lock(self) -> None:
-        if self._lost_lock:
-            raise self._error(self._lost_lock)
-
-    def _take_lock(self) -> str:
-        """Its entity tag."""
-        condition = {"if-none-match": "*"}
-        with suppress(FileNotFoundError):
-            etag = self._etag_of_lock()
-            for _ in range(_BEATS_MISSED_MAX):
-                self._sleep(self._beat_s)
-                if self._etag_of_lock() != etag:
-                    raise self._error("another backup is being made there")
-            condition = {"if-match": etag}
-        return self._write_lock(condition)
-
-    def _etag_of_lock(self) -> str:
-        return self._ask("GET", _LOCK).headers.get("etag", "")
-
-    def _own_etag(self) -> str:
-        """The entity tag of the lock, if it is still the one written last here."""
+        """See `BackupTarget.remove`. In a versioned bucket this creates a delete marker."""
         try:
-            answer = self._ask("GET", _LOCK)
-        except (BackupTargetError, FileNotFoundError):
-            return ""
-        return answer.headers.get("etag", "") if answer.body == self._token else ""
+            with suppress(FileNotFoundError):
+                self._bucket.request("DELETE", name, before_attempt=self._lock.check_unless_recent)
+        except BackupTargetError as error:
+            if not isinstance(error.__cause__, ReplicaRefusedError):
+                raise
+            raise self._bucket.error(
+                f"the store refused to delete {name} ({error.__cause__}). The next backup tries "
+                "again. If the refusal is not intended, allow s3:DeleteObject."
+            ) from error
 
-    def _write_lock(self, condition: Mapping[str, str]) -> str:
-        self._token = self._random.token_bytes(_TOKEN_SIZE_BYTES).hex().encode()
-        key = self._place.prefix + _LOCK
+    def _list(self, folder: str) -> Iterator[ListedFile]:
+        prefix = f"{self._prefix}{folder}/"
+        progress = ListingProgress()
+        marker: dict[str, str] = {}
+        greatest = ""
         try:
-            answer = self._peer.ask_here(
-                "PUT", self._place.bucket, key, headers=condition, body=self._token
-            )
-        except ReplicaRefusedError as error:
-            if error.code in _TAKEN:
-                raise self._error("another backup is being made there") from error
-            raise self._error(str(error)) from error
-        except TargetAwayError as error:
-            raise self._error(str(error)) from error
-        return answer.headers.get("etag", "")
+            while True:
+                query = {"list-type": "2", "prefix": prefix, **marker}
+                body = self._bucket.request("GET", "", query).body
+                page = parse_document(body, "ListBucketResult", ANSWER_SIZE_BYTES_MAX)
+                entries = [_entry(each) for each in page.children_named("Contents")]
+                for key, size_bytes in entries:
+                    # Some tools create an empty object for each folder.
+                    if key.startswith(prefix) and not key.endswith("/"):
+                        yield ListedFile(key.removeprefix(self._prefix), size_bytes)
+                if not is_truncated(page, "NextContinuationToken"):
+                    return
+                if token := page.optional_text("NextContinuationToken"):
+                    marker = {"continuation-token": token}
+                else:
+                    marker = {"start-after": entries[-1][0]} if entries else {}
+                last = max((key for key, _ in entries), default="")
+                progress.advance(marker, has_new_entries=last > greatest)
+                greatest = max(greatest, last)
+        except S3Error as error:
+            raise self._bucket.error(
+                f"the listing of {prefix} is not a valid ListObjectsV2 response. Check that "
+                "backup.url is an S3 endpoint."
+            ) from error
+        except IncompleteListingError as error:
+            raise self._bucket.error(
+                f"the listing of {prefix} is incomplete: {error}. Try again, and check the store "
+                "if the error persists."
+            ) from error
 
-    def _keep_lock(self, etag: str, is_over: list[bool], end: Callable[[], None]) -> None:
-        waited_s = 0.0
-        missed = 0
-        while not is_over:
-            self._sleep(_POLL_S)
-            waited_s += _POLL_S
-            if waited_s < self._beat_s or is_over:
-                continue
-            waited_s = 0.0
-            try:
-                etag = self._write_lock({"if-match": etag})
-                missed = 0
-            except BackupTargetError as error:
-                missed += 1
-                own_etag = self._own_etag()
-                etag = own_etag or etag  # it was written, and the answer got lost
-                is_taken = not own_etag and isinstance(error.__cause__, ReplicaRefusedError)
-                if is_taken or missed >= _BEATS_MISSED_MAX - 1:
-                    self._lost_lock = f"the lock of the backup is lost: {error}"
-                    break
-        end()
+
+def _entry(element: Element) -> tuple[str, int | None]:
+    size = element.optional_text("Size") or ""
+    return element.required_text("Key"), int(size) if size.isdecimal() else None

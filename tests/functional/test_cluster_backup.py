@@ -248,6 +248,34 @@ def test_backups_by_schedule_go_to_another_store(cluster: Cluster, tmp_path: Pat
         assert _seen(larger.client("d")) == seen
 
 
+def test_backups_go_into_a_bucket_with_object_lock(cluster: Cluster, tmp_path: Path) -> None:
+    """Expiry creates delete markers, and the lock leaves two versions per backup."""
+    client = cluster.client("one")
+    client.create_bucket(Bucket="vault", ObjectLockEnabledForBucket=True)
+    rule = {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 1}}
+    client.put_object_lock_configuration(
+        Bucket="vault", ObjectLockConfiguration={"ObjectLockEnabled": "Enabled", "Rule": rule}
+    )
+    there: dict[str, Toml] = {
+        "url": cluster.servers["one"].endpoint,
+        "access_key": ROOT.access_key,
+        "secret_key": ROOT.secret_key,
+    }
+    with RucketProcess(tmp_path / "single", {"backup": there}) as single:
+        _client(single).create_bucket(Bucket="data")
+        for _ in range(2):
+            _client(single).put_object(Bucket="data", Key="key", Body=os.urandom(300_000))
+            output = _rucket(single, "backup", "s3://vault", "--keep", "1")
+            assert "can't be removed" not in output
+        assert "removed backup" in output
+        assert "nothing is damaged" in _rucket(single, "verify", "s3://vault")
+        wrong = {"RUCKET__BACKUP__REGION": "eu-west-3"}
+        refused = _rucket(single, "backup", "s3://vault", is_good=False, environment=wrong)
+        assert 'Set backup.region to "us-east-1"' in refused
+    assert client.list_objects_v2(Bucket="vault", Prefix="blobs/")["KeyCount"] == 1
+    assert len(client.list_object_versions(Bucket="vault", Prefix="LOCK")["Versions"]) == 4
+
+
 def test_wrong_keys_and_damage_are_named(cluster: Cluster, tmp_path: Path) -> None:
     """Before a backup is needed, and when it is."""
     one = cluster.servers["one"]

@@ -91,6 +91,7 @@ def test_a_backup_in_another_store_is_restored_into_another_release(
         client.create_bucket(Bucket="backups")
     url = "http://far.storage.svc"
     shell.examples["https://s3.eu-central-1.amazonaws.com"] = url
+    shell.examples["backup.region=eu-central-1"] = "backup.region=us-east-1"
 
     shell.type(
         "kubectl -n storage create secret generic backups --from-literal=access_key=AKIDEXAMPLE "
@@ -99,7 +100,8 @@ def test_a_backup_in_another_store_is_restored_into_another_release(
     shell.type(
         "helm upgrade store infra/charts/rucket -n storage --reset-then-reuse-values "
         "--set backup.target=s3://backups/rucket "
-        "--set backup.url=https://s3.eu-central-1.amazonaws.com --set backup.existingSecret=backups"
+        "--set backup.url=https://s3.eu-central-1.amazonaws.com --set backup.region=eu-central-1 "
+        "--set backup.existingSecret=backups"
     )
     _await_rollout(shell)
     shell.type("kubectl -n storage exec store-rucket-0 -- rucket backup")

@@ -14,15 +14,17 @@ covers the name, a file in the place of another one is found out.
 
 from __future__ import annotations
 
+import re
 import struct
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.crc32c import crc32c
 from rucket.model.errors import CorruptionError
 from rucket.model.formats import unknown_format
+from rucket.model.names import BlobId
+from rucket.ports.backup_target import BLOBS
 
 if TYPE_CHECKING:
-    from rucket.model.names import BlobId
     from rucket.ports.backup_target import BackupTarget
     from rucket.ports.blobs import BlobReader
 
@@ -33,11 +35,30 @@ _HEADER: Final = struct.Struct("<4sHHQ")
 _MAGIC: Final = b"RKBP"
 _CRC: Final = struct.Struct("<I")
 _SHARD_COUNT: Final = 1 << 8
+_FILE_NAME: Final = re.compile(r"([0-9a-f]{32})(?:\.([1-9][0-9]{0,8}))?")
+
+PIECE_FILE_SIZE_BYTES_MIN: Final = _HEADER.size + _CRC.size
+PIECE_FILE_SIZE_BYTES_MAX: Final = PIECE_FILE_SIZE_BYTES_MIN + PIECE_SIZE_BYTES
 
 
 def _name_of(blob_id: BlobId, number: int = 0) -> str:
     shard = crc32c(blob_id) % _SHARD_COUNT
-    return f"blobs/{shard:02x}/{blob_id.hex()}" + (f".{number}" if number else "")
+    return f"{BLOBS}/{shard:02x}/{blob_id.hex()}" + (f".{number}" if number else "")
+
+
+def blob_id_of_file(file_name: str) -> BlobId | None:
+    """The blob that a file name without folders stands for; None for any other name."""
+    match = _FILE_NAME.fullmatch(file_name)
+    return None if match is None else BlobId(bytes.fromhex(match[1]))
+
+
+def parse_piece_name(name: str) -> tuple[BlobId, int] | None:
+    """The blob and the piece number of a full name; None if a restore would not read the file."""
+    match = _FILE_NAME.fullmatch(name.rpartition("/")[2])
+    if match is None:
+        return None
+    piece = BlobId(bytes.fromhex(match[1])), int(match[2] or 0)
+    return piece if _name_of(*piece) == name else None
 
 
 def _piece_count(size_bytes: int) -> int:
@@ -76,18 +97,25 @@ def _read_header(name: str, content: bytes) -> int:
     return int(size_bytes)
 
 
-def has_blob(target: BackupTarget, blob_id: BlobId) -> bool:
-    """Whether a blob is there as a whole."""
+def probe_blob(target: BackupTarget, blob_id: BlobId, listed_count: int = 0) -> int:
+    """Returns a blob's number of pieces if all of them exist, and otherwise 0.
+
+    Args:
+        listed_count: how many leading pieces a listing has shown. The others are requested.
+    """
     name = _name_of(blob_id)
     try:
-        _read_header(name, target.read(name, _HEADER.size))
+        count = _piece_count(_read_header(name, target.read(name, _HEADER.size)))
+        for number in range(max(1, listed_count), count):
+            name = _name_of(blob_id, number)
+            _read_header(name, target.read(name, _HEADER.size))
     except (FileNotFoundError, CorruptionError):
-        return False
-    return True
+        return 0
+    return count
 
 
-def put_blob(target: BackupTarget, blob_id: BlobId, reader: BlobReader) -> None:
-    """Copies a blob, a piece at a time; durable on return.
+def put_blob(target: BackupTarget, blob_id: BlobId, reader: BlobReader) -> int:
+    """Copies a blob one piece at a time, and returns the number of pieces. Durable on return.
 
     Raises:
         CorruptionError, DeviceError: it can't be read.
@@ -98,17 +126,7 @@ def put_blob(target: BackupTarget, blob_id: BlobId, reader: BlobReader) -> None:
         data = reader.read(offset, min(PIECE_SIZE_BYTES, size_bytes - offset))
         name = _name_of(blob_id, number)
         target.write(name, encode_piece(name, size_bytes, data))
-
-
-def remove_blob(target: BackupTarget, blob_id: BlobId) -> None:
-    """Removes a blob; harmless where there is none."""
-    name = _name_of(blob_id)
-    try:
-        size_bytes = _read_header(name, target.read(name, _HEADER.size))
-    except (FileNotFoundError, CorruptionError):
-        size_bytes = 0
-    for number in reversed(range(_piece_count(size_bytes))):
-        target.remove(_name_of(blob_id, number))
+    return _piece_count(size_bytes)
 
 
 def verify_backed_up_blob(target: BackupTarget, blob_id: BlobId) -> int:

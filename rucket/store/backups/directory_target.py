@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import posixpath
+import re
 from contextlib import closing, contextmanager, suppress
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import BackupTargetError
+from rucket.ports.backup_target import BLOBS, ListedFile
 from rucket.store.small_documents import names_in, replace_small_file
 
 if TYPE_CHECKING:
@@ -16,6 +18,7 @@ if TYPE_CHECKING:
 
 _LOCK: Final = "LOCK"
 _UNFINISHED: Final = ".new"
+_SHARD: Final = re.compile("[0-9a-f]{2}")
 
 
 class DirectoryTarget:
@@ -41,6 +44,9 @@ class DirectoryTarget:
                 raise BackupTargetError(f"another backup is being made into {self._directory}")
             yield
 
+    def check_lock(self) -> None:
+        """See `BackupTarget.check_lock`. A file lock is held until its file is closed."""
+
     def write(self, name: str, data: Buffer) -> None:
         """See `BackupTarget.write`."""
         path = self._path(name)
@@ -59,6 +65,12 @@ class DirectoryTarget:
         """See `BackupTarget.list_names`."""
         names = names_in(self._disk, self._path(folder))
         return [name for name in names if not name.endswith(_UNFINISHED)]
+
+    def list_blob_files(self) -> Iterator[ListedFile]:
+        """See `BackupTarget.list_blob_files`."""
+        for shard in filter(_SHARD.fullmatch, self.list_names(BLOBS)):
+            for name in self.list_names(f"{BLOBS}/{shard}"):
+                yield ListedFile(f"{BLOBS}/{shard}/{name}", None)
 
     def remove(self, name: str) -> None:
         """See `BackupTarget.remove`."""

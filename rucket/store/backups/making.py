@@ -1,25 +1,26 @@
-"""Making a backup of a cluster, and removing old ones.
+"""Creating a backup of a cluster.
 
 ::
 
-    rows ──> unfinished/NAME ──> blobs that the backup before hasn't ──> backups/NAME
-                                                                             │
-             their own blobs removed <── unfinished/OLD <── more than `keep` ┘
+    unfinished/NAME ──> rows ──> blobs that the target lacks ──> confirmation ──> backups/NAME
 
-After any interruption the earlier backups are whole, and the next run finds copied blobs by the
-unfinished manifest.
+What to copy is decided by what the target holds, never by an earlier manifest. A backup therefore
+replaces files that the target has lost, and continues the work of an interrupted backup. The
+unfinished manifest comes first, so that expiry can find every file of an interrupted backup.
 """
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from rucket.model.errors import BackupTargetError, CorruptionError
 from rucket.ports.tasks import work_through
-from rucket.store.backups.blob_pieces import has_blob, put_blob, remove_blob
+from rucket.store.backups.blob_pieces import probe_blob, put_blob
+from rucket.store.backups.blob_table import BlobTable
+from rucket.store.backups.inventory import Inventory
 from rucket.store.backups.manifest import (
     COMPLETE,
     UNFINISHED,
@@ -27,11 +28,11 @@ from rucket.store.backups.manifest import (
     read_backup,
     write_backup_manifest,
 )
-from rucket.store.backups.named_blobs import blobs_only_in
-from rucket.store.backups.row_chunks import ROWS, cut_rows, encode_chunk
+from rucket.store.backups.named_blobs import blobs_named_by
+from rucket.store.backups.row_chunks import ROWS, cut_rows, describe_chunk, encode_chunk, read_frame
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Coroutine, Iterable, Iterator
 
     from rucket.model.names import BlobId
     from rucket.ports.backup_target import BackupTarget
@@ -60,72 +61,55 @@ class BackupPorts:
     wait_s: Callable[[int], float]
 
 
-@dataclass(slots=True)
-class _Copied:
-    """The copied blobs, and the problems."""
-
-    count: int = 0
-    size_bytes: int = 0
-    problems: dict[str, str] = field(default_factory=dict)
-
-
 async def make_backup(
     ports: BackupPorts,
     begun: ClusterBackup,
-    rows: Iterable[list[TableRow]],
+    read_rows: Callable[[], Iterable[list[TableRow]]],
     *,
     skip_damaged: bool = False,
     trusts_target: bool = True,
 ) -> tuple[ClusterBackup, dict[str, str]]:
-    """Makes a backup; the caller has locked the target, and keeps blobs that the rows name from
-    removal.
+    """Creates a backup, and publishes it after confirming that all of its files exist.
+
+    The caller holds the target's lock, and protects the referenced blobs from garbage collection.
 
     Args:
         begun: the manifest, without the fields that are filled in here.
-        rows: of the index, in order.
-        skip_damaged: leaves out blobs that can't be read.
-        trusts_target: whether blobs of the previous backup needn't be looked for.
+        read_rows: returns the rows of the index in order. Every call returns the same rows.
+        skip_damaged: leaves out blobs that cannot be read.
+        trusts_target: whether a listing proves that a blob exists. If not, every piece is
+            requested.
 
     Returns:
-        The manifest, and why blobs are missing, by id.
+        The manifest, and the reason why each missing blob is missing, by id.
 
     Raises:
-        ConfigurationError, BackupTargetError: the target has backups of another store.
-        CorruptionError: blobs can't be read. Copied blobs stay for the next run.
+        BackupTargetError: the target has backups of another store, or has lost a file.
+        CorruptionError: blobs cannot be read. Copied blobs stay for the next run.
     """
-    run = ports.tasks.run_blocking
-    complete = await run(complete_backups, ports.target)
-    before = [] if not complete else [await run(read_backup, ports.target, complete[-1])]
-    if before and before[0].store != begun.store:
-        raise BackupTargetError(
-            "the target has backups of another store: choose another directory or prefix"
-        )
-    if not trusts_target:
-        before = []
-    looks_there = not trusts_target or bool(await run(ports.target.list_names, UNFINISHED))
-    chunks = await run(_put_rows, ports.target, rows)
+    run, target = ports.tasks.run_blocking, ports.target
+    await run(_refuse_other_store, target, begun.store)
+    chunks = await run(lambda: tuple(map(describe_chunk, cut_rows(read_rows()))))
     backup = replace(begun, chunks=chunks)
-    await run(write_backup_manifest, ports.target, backup, UNFINISHED)
-    copied = _Copied()
-    lacking = blobs_only_in(ports.target, backup, before)
-    copy = partial(_copy, ports, copied, looks_there)
-    while blob_ids := await run(lambda: list(islice(lacking, _BLOBS_PER_STEP))):
-        await work_through(ports.tasks, blob_ids, copy, AT_ONCE)
-        if copied.problems and not skip_damaged:
-            blob_id, why = next(iter(copied.problems.items()))
-            raise CorruptionError(
-                f"blob {blob_id}",
-                f"{why}. No backup was made; rucket verify names its objects, --skip-damaged "
-                "leaves them out",
-            )
-    backup = replace(
-        backup,
-        missing_blobs=tuple(sorted(copied.problems)),
-        blob_count=copied.count,
-        blob_bytes=copied.size_bytes,
-    )
-    await run(write_backup_manifest, ports.target, backup)
-    return backup, copied.problems
+    await run(write_backup_manifest, target, backup, UNFINISHED)
+    await run(_put_rows, target, chunks, read_rows())
+    transfer = _Transfer(ports, skip_damaged, trusts_target)
+    try:
+        await transfer.copy_all(backup)
+        backup = replace(
+            backup,
+            missing_blobs=tuple(sorted(transfer.problems)),
+            blob_count=transfer.count,
+            blob_bytes=transfer.size_bytes,
+        )
+        await transfer.confirm_all(backup)
+    except CorruptionError as error:
+        if error.what.startswith(f"{ROWS}/"):
+            raise _lost(error.what) from error
+        raise
+    await run(_confirm_rows, target, backup)
+    await run(_publish, target, backup)
+    return backup, transfer.problems
 
 
 def complete_backups(target: BackupTarget) -> list[str]:
@@ -133,70 +117,144 @@ def complete_backups(target: BackupTarget) -> list[str]:
     return target.list_names(COMPLETE)
 
 
-def _put_rows(target: BackupTarget, rows: Iterable[list[TableRow]]) -> tuple[RowChunk, ...]:
-    there = set(target.list_names(ROWS))
-    chunks: list[RowChunk] = []
-    for some in cut_rows(rows):
-        chunk, data = encode_chunk(some)
-        if chunk.digest not in there:
-            target.write(f"{ROWS}/{chunk.digest}", data)
-        chunks.append(chunk)
-    return tuple(chunks)
+def _refuse_other_store(target: BackupTarget, store: str) -> None:
+    """The newest readable manifest decides. A damaged manifest must not prevent new backups."""
+    for name in reversed(complete_backups(target)):
+        with suppress(CorruptionError, FileNotFoundError):
+            if read_backup(target, name).store != store:
+                raise BackupTargetError(
+                    "the target has backups of another store: choose another directory or prefix"
+                )
+            return
 
 
-async def _copy(
-    ports: BackupPorts,
-    copied: _Copied,
-    looks_there: bool,  # noqa: FBT001 -- for all of them
-    blob_id: BlobId,
+def _put_rows(
+    target: BackupTarget, chunks: Iterable[RowChunk], rows: Iterable[list[TableRow]]
 ) -> None:
-    run = ports.tasks.run_blocking
-    if looks_there and await run(has_blob, ports.target, blob_id):
-        return
+    """Writes the chunks that are missing or damaged. One bad chunk would prevent any restore."""
+    for chunk, some in zip(chunks, cut_rows(rows), strict=True):
+        try:
+            read_frame(target, chunk)
+        except CorruptionError:
+            target.write(f"{ROWS}/{chunk.digest}", encode_chunk(some))
+
+
+def _confirm_rows(target: BackupTarget, backup: ClusterBackup) -> None:
+    for chunk in backup.chunks:
+        try:
+            read_frame(target, chunk)
+        except CorruptionError as error:
+            raise _lost(error.what) from error
+
+
+def _publish(target: BackupTarget, backup: ClusterBackup) -> None:
+    """Writes the manifest. The confirmation is valid only while the lock is held."""
+    target.check_lock()
+    write_backup_manifest(target, backup)
     try:
-        reader = await run(ports.blobs.open, blob_id)
+        read_backup(target, backup.name)
     except (FileNotFoundError, CorruptionError) as error:
-        is_missing = isinstance(error, FileNotFoundError)
-        copied.problems[blob_id.hex()] = "it is missing" if is_missing else str(error)
-        return
-    try:
-        await ports.tasks.sleep(ports.wait_s(reader.size_bytes))
-        await run(put_blob, ports.target, blob_id, reader)
-    except CorruptionError as error:
-        copied.problems[blob_id.hex()] = str(error)
-        return
-    finally:
-        reader.close()
-    copied.count += 1
-    copied.size_bytes += reader.size_bytes
+        raise _lost(f"{COMPLETE}/{backup.name}") from error
+    target.check_lock()
 
 
-def expire_backups(target: BackupTarget, keep: int) -> list[str]:
-    """Removes all but the newest `keep` backups, and the remains of unfinished ones. Blocks; the
-    caller has locked the target.
+def _lost(what: str) -> BackupTargetError:
+    return BackupTargetError(
+        f"the backup failed: {what} was stored on the target, but is now missing or damaged. Check "
+        "the target and any lifecycle rule or program that deletes files there, then run the "
+        "backup again."
+    )
 
-    Returns:
-        The names of the backups that were removed.
 
-    Raises:
-        CorruptionError: rows of a backup can't be read, so that it isn't known which blobs it
-            needs.
+@dataclass(slots=True)
+class _Transfer:
+    """Copies the blobs of one backup, and confirms that they exist.
+
+    Attributes:
+        count, size_bytes: the number and total size of the copied blobs.
+        problems: the reason why each unreadable blob is missing, by id.
+        piece_counts: the number of pieces of each blob that was found or copied.
     """
-    names = complete_backups(target)
-    expired = names[:-keep]
-    kept = [read_backup(target, name) for name in names[-keep:]]
-    for name in expired:
-        write_backup_manifest(target, read_backup(target, name), UNFINISHED)
-        target.remove(f"{COMPLETE}/{name}")
-    gone = target.list_names(UNFINISHED)
-    for name in gone:
-        if name not in names[-keep:]:
-            for blob_id in blobs_only_in(target, read_backup(target, name, UNFINISHED), kept):
-                remove_blob(target, blob_id)
-    needed = {chunk.digest for backup in kept for chunk in backup.chunks}
-    for name in gone:
-        target.remove(f"{UNFINISHED}/{name}")
-    for digest in target.list_names(ROWS):
-        if digest not in needed:
-            target.remove(f"{ROWS}/{digest}")
-    return expired
+
+    ports: BackupPorts
+    skip_damaged: bool
+    trusts_target: bool
+    count: int = 0
+    size_bytes: int = 0
+    problems: dict[str, str] = field(default_factory=dict)
+    piece_counts: BlobTable = field(default_factory=BlobTable)
+
+    async def copy_all(self, backup: ClusterBackup) -> None:
+        run, target = self.ports.tasks.run_blocking, self.ports.target
+        inventory = await run(Inventory, target) if self.trusts_target else None
+
+        def uncertain() -> Iterator[BlobId]:
+            for blob_id in blobs_named_by(target, backup):
+                if inventory is not None and inventory.is_whole(blob_id):
+                    self.piece_counts.add(blob_id, inventory.piece_count(blob_id))
+                else:
+                    yield blob_id
+
+        async def ensure(blob_id: BlobId) -> None:
+            listed = 0 if inventory is None else inventory.piece_count(blob_id)
+            count = 0
+            if listed or inventory is None:
+                count = await run(probe_blob, target, blob_id, listed)
+            self.piece_counts.add(blob_id, count or await self._copy(blob_id))
+
+        await self._for_each(uncertain(), ensure)
+
+    async def confirm_all(self, backup: ClusterBackup) -> None:
+        run, target = self.ports.tasks.run_blocking, self.ports.target
+        inventory = await run(Inventory, target) if self.trusts_target else None
+
+        def is_listed(blob_id: BlobId) -> bool:
+            needed = self.piece_counts.get(blob_id) or 0
+            return inventory is not None and 0 < needed <= inventory.piece_count(blob_id)
+
+        async def confirm(blob_id: BlobId) -> None:
+            if not await run(probe_blob, target, blob_id):
+                raise _lost(f"blob {blob_id.hex()}")
+
+        unlisted = (each for each in blobs_named_by(target, backup) if not is_listed(each))
+        await self._for_each(unlisted, confirm)
+
+    async def _for_each(
+        self, blob_ids: Iterator[BlobId], work: Callable[[BlobId], Coroutine[Any, Any, None]]
+    ) -> None:
+        tasks = self.ports.tasks
+        while step := await tasks.run_blocking(lambda: list(islice(blob_ids, _BLOBS_PER_STEP))):
+            await work_through(tasks, step, work, AT_ONCE)
+            if self.problems and not self.skip_damaged:
+                blob_id, why = next(iter(self.problems.items()))
+                raise CorruptionError(
+                    f"blob {blob_id}",
+                    f"{why}. No backup was made; rucket verify names its objects, --skip-damaged "
+                    "leaves them out",
+                )
+
+    async def _copy(self, blob_id: BlobId) -> int:
+        """Copies a blob. Returns its number of pieces, or 0 if it cannot be read."""
+        ports, run = self.ports, self.ports.tasks.run_blocking
+        try:
+            reader = await run(ports.blobs.open, blob_id)
+        except (FileNotFoundError, CorruptionError) as error:
+            is_missing = isinstance(error, FileNotFoundError)
+            return await self._give_up(blob_id, "it is missing" if is_missing else str(error))
+        try:
+            await ports.tasks.sleep(ports.wait_s(reader.size_bytes))
+            count = await run(put_blob, ports.target, blob_id, reader)
+        except CorruptionError as error:
+            return await self._give_up(blob_id, str(error))
+        finally:
+            reader.close()
+        self.count += 1
+        self.size_bytes += reader.size_bytes
+        return count
+
+    async def _give_up(self, blob_id: BlobId, why: str) -> int:
+        """Records an unreadable blob, unless the target has a copy that its listing omitted."""
+        count = await self.ports.tasks.run_blocking(probe_blob, self.ports.target, blob_id)
+        if not count:
+            self.problems[blob_id.hex()] = why
+        return count

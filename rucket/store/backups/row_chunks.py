@@ -76,11 +76,16 @@ def cut_rows(batches: Iterable[list[TableRow]]) -> Iterator[list[TableRow]]:
         yield rows
 
 
-def encode_chunk(rows: list[TableRow]) -> tuple[RowChunk, bytes]:
-    """The entry of a chunk in the manifest, and the content of its file."""
+def describe_chunk(rows: list[TableRow]) -> RowChunk:
+    """The entry of a chunk in the manifest."""
     frame, _ = encode_frame(rows, 0)
-    digest = hashlib.sha256(frame).hexdigest()
-    return RowChunk(int(rows[0][0]), digest, len(rows)), zlib.compress(frame, 1)
+    return RowChunk(int(rows[0][0]), hashlib.sha256(frame).hexdigest(), len(rows))
+
+
+def encode_chunk(rows: list[TableRow]) -> bytes:
+    """The content of a chunk's file."""
+    frame, _ = encode_frame(rows, 0)
+    return zlib.compress(frame, 1)
 
 
 def read_chunk(target: BackupTarget, chunk: RowChunk) -> list[TableRow]:
@@ -89,6 +94,20 @@ def read_chunk(target: BackupTarget, chunk: RowChunk) -> list[TableRow]:
     Raises:
         CorruptionError: they aren't what was written, or are missing.
         UnknownFormatError: a newer Rucket wrote them.
+    """
+    name = f"{ROWS}/{chunk.digest}"
+    frame = read_frame(target, chunk)
+    header = decode_frame_header(frame[:FRAME_HEADER_SIZE_BYTES], name)
+    if header is None:
+        raise CorruptionError(name, "it holds no rows")
+    return decode_rows(header, frame[FRAME_HEADER_SIZE_BYTES:], name)
+
+
+def read_frame(target: BackupTarget, chunk: RowChunk) -> bytes:
+    """Reads a chunk and verifies its digest, without decoding its rows.
+
+    Raises:
+        CorruptionError: the chunk is damaged or missing.
     """
     name = f"{ROWS}/{chunk.digest}"
     try:
@@ -102,7 +121,4 @@ def read_chunk(target: BackupTarget, chunk: RowChunk) -> list[TableRow]:
         raise CorruptionError(name, str(error)) from error
     if hashlib.sha256(frame).hexdigest() != chunk.digest:
         raise CorruptionError(name, "its content doesn't fit its name")
-    header = decode_frame_header(frame[:FRAME_HEADER_SIZE_BYTES], name)
-    if header is None:
-        raise CorruptionError(name, "it holds no rows")
-    return decode_rows(header, frame[FRAME_HEADER_SIZE_BYTES:], name)
+    return frame

@@ -20,6 +20,7 @@ from rucket.daemon.storage_settings import DeviceSettings, StorageSettings
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.event_delivery import STREAM
 from rucket.model.errors import (
+    BackupTargetError,
     ConfigurationError,
     CorruptionError,
     DataDirectoryError,
@@ -355,3 +356,19 @@ def test_an_interrupted_backup_leaves_the_small_files_of_the_one_before(
     assert (target / "files/keys/listed").read_bytes() == b"new"
     assert [path.name for path in (target / "files/keys").glob("listed*")] == ["listed"]
     assert verify_backup(target, no_progress).problems == []
+
+
+def test_a_backup_fails_if_a_copied_blob_disappears(data_dir: Path, target: Path) -> None:
+    """No manifest is written, and the next backup copies the blob again."""
+    removed: list[Path] = []
+
+    def remove_one(*_: object) -> None:
+        if not removed:
+            removed.append(next(path for path in target.glob("blobs/**/*") if path.is_file()))
+            removed[0].unlink()
+
+    with pytest.raises(BackupTargetError, match="missing or damaged"):
+        back_up(data_dir, target, remove_one)
+    assert not (target / "manifest.json").exists()
+    assert back_up(data_dir, target, no_progress).copied_count == 1
+    assert not verify_backup(target, no_progress).problems

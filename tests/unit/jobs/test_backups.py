@@ -20,6 +20,7 @@ class Backups:
         self.times_ms: list[int] = []
         self.failed_count = 0
         self.is_away = False
+        self.is_full = False
         self._clock = clock
 
     async def newest_ms(self) -> int | None:
@@ -28,6 +29,8 @@ class Backups:
         return max(self.times_ms, default=None)
 
     async def make(self) -> None:
+        if self.is_full:
+            raise BackupTargetError("it is full")
         self.times_ms.append(max(self._clock.wall_ms(), *self.times_ms, 0) + 1)
 
     def failed(self) -> None:
@@ -67,3 +70,20 @@ def test_a_backup_that_an_operator_wants_is_made_once_the_target_is_back() -> No
     backups.is_away = False
     asyncio.run(schedule.step())
     assert len(backups.times_ms) == 2
+
+
+def test_a_backup_that_keeps_failing_is_attempted_a_few_times_per_hour() -> None:
+    """Every attempt writes a lock, and a bucket with Object Lock retains every version of it."""
+    clock = FakeClock()
+    backups = Backups(clock)
+    backups.is_full = True
+    schedule = BackupSchedule(backups, clock, backups, HOUR_S)
+    for _ in range(60):
+        with pytest.raises(BackupTargetError, match="full"):
+            asyncio.run(schedule.step())
+        clock.now_ms += 60_000
+    assert backups.failed_count == 6
+    backups.is_full = False
+    schedule.hurry()
+    asyncio.run(schedule.step())
+    assert len(backups.times_ms) == 1

@@ -1,0 +1,227 @@
+"""Expiry of old and interrupted backups of a cluster.
+
+::
+
+    backups/OLD ──> unfinished/OLD ──> its blobs ──> its rows ──> unfinished/OLD is removed
+
+A retired backup's manifest stays in ``unfinished/`` until its files are gone, so the next run
+continues an interrupted expiry.
+
+A listing may silently omit a backup, so only files that a retired manifest references are
+candidates, and a backup is retired only if `keep` newer backups are listed. This also applies to an
+interrupted backup. A blob is referenced for one continuous period. If an omitted backup is new
+enough to be kept and shares a blob with a retired backup, the oldest kept backup references that
+blob too.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from rucket.model.errors import BackupTargetError, CorruptionError, OperatingError
+from rucket.model.names import BlobId
+from rucket.ports.index import Table
+from rucket.store.backups.manifest import COMPLETE, UNFINISHED, read_backup, write_backup_manifest
+from rucket.store.backups.removal import References, remove_from_target
+from rucket.store.backups.row_chunks import ROWS, read_chunk
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Sequence
+
+    from rucket.ports.backup_target import BackupTarget
+    from rucket.store.backups.manifest import ClusterBackup, RowChunk
+
+
+@dataclass(slots=True)
+class Expiry:
+    """The result of an expiry.
+
+    Attributes:
+        removed: the names of the backups that were removed.
+        damaged: the names of remaining backups that cannot be restored because rows are missing.
+        problem: why the expiry is incomplete; empty if it is complete.
+    """
+
+    removed: list[str] = field(default_factory=list)
+    damaged: list[str] = field(default_factory=list)
+    problem: str = ""
+
+
+def expire_backups(target: BackupTarget, keep: int, known: Collection[str]) -> Expiry:
+    """Removes all but the newest `keep` backups, and interrupted backups older than those. Blocks.
+
+    The caller holds the target's lock. Any doubt or refusal stops the expiry, and is reported in
+    the result.
+
+    Args:
+        known: backups that are known to exist, including the one that was just confirmed.
+    """
+    assert keep > 0
+    assert known
+    expiry = Expiry()
+    try:
+        _expire(target, keep, known, expiry)
+    except OperatingError as error:
+        expiry.problem = expiry.problem or str(error)
+    except FileNotFoundError as error:
+        expiry.problem = f"{error} is listed, but cannot be read"
+    return expiry
+
+
+def _expire(target: BackupTarget, keep: int, known: Collection[str], expiry: Expiry) -> None:
+    complete, unfinished = _read_manifests(target, known)
+    digests = set(target.list_names(ROWS))
+    damaged = {each.name for each in complete if _lacks_rows(target, each, digests)}
+    # A backup that cannot be restored does not displace a backup that can.
+    usable = [each for each in complete if each.name not in damaged][-keep:]
+    if not usable:
+        raise BackupTargetError("no listed backup has all of its rows. Run rucket verify.")
+    kept = {each.name for each in (*usable, *complete[-keep:])}
+    expiry.damaged = sorted(damaged & kept)
+    old = [each for each in complete if each.name not in kept]
+    names = {each.name for each in complete}
+    horizon = usable[0].name if len(usable) == keep else ""
+    interrupted = [each for each in unfinished if each.name not in names]
+    abandoned = [each for each in interrupted if each.name < horizon]
+    deferred = [each for each in interrupted if each.name >= horizon]
+
+    retained = References()
+    for backup in complete:
+        if backup.name in kept:
+            _retain(retained, backup)
+    # An interrupted backup's rows are needed later, to find its blobs.
+    retained.files |= _row_files(deferred)
+    if old or abandoned:
+        _retain_blobs(target, retained, [each for each in complete if each.name in kept])
+    target.check_lock()  # everything above was read while no other backup could write
+
+    markers = {each.name for each in unfinished}
+    for backup in old:
+        try:
+            _retire(target, backup, retained, has_marker=backup.name in markers)
+        except BackupTargetError as error:
+            expiry.problem = str(error)
+            break
+        expiry.removed.append(backup.name)
+    remaining = old[len(expiry.removed) :]
+    retired = [*old[: len(expiry.removed)], *abandoned]
+    if retired:
+        for backup in remaining:
+            _retain(retained, backup)
+        _retain_blobs(target, retained, remaining)
+        _remove_data(target, retired, retained)
+    finished = sorted({each.name for each in retired} | (markers & kept))
+    obsolete = References({f"{UNFINISHED}/{name}" for name in finished})
+    for name in sorted(obsolete.files):
+        remove_from_target(target, name, retained=retained, retired=obsolete)
+
+
+def _read_manifests(
+    target: BackupTarget, known: Collection[str]
+) -> tuple[list[ClusterBackup], list[ClusterBackup]]:
+    """Reads all complete and all unfinished manifests, oldest first, or raises."""
+    names = target.list_names(COMPLETE)
+    markers = target.list_names(UNFINISHED)
+    for name in sorted({*known, *markers} - set(names)):
+        if name in known or _exists(target, f"{COMPLETE}/{name}"):
+            raise BackupTargetError(
+                f"the target's listing omits backup {name}, so it may omit other backups too. The "
+                "next backup tries again."
+            )
+    try:
+        complete = [read_backup(target, name) for name in names]
+        unfinished = [read_backup(target, name, UNFINISHED) for name in markers]
+    except CorruptionError as error:
+        raise BackupTargetError(
+            f"{error}. The files that this manifest references are unknown. Restore or delete it."
+        ) from error
+    if len({each.store for each in complete}) > 1:
+        raise BackupTargetError(
+            "the target has backups of another store too. Use a separate directory or prefix for "
+            "each store."
+        )
+    return complete, unfinished
+
+
+def _lacks_rows(target: BackupTarget, backup: ClusterBackup, listed: Collection[str]) -> bool:
+    return any(
+        chunk.digest not in listed and not _exists(target, f"{ROWS}/{chunk.digest}")
+        for chunk in backup.chunks
+    )
+
+
+def _exists(target: BackupTarget, name: str) -> bool:
+    try:
+        target.read(name, 1)
+    except FileNotFoundError:
+        return False
+    return True
+
+
+def _row_files(backups: Iterable[ClusterBackup]) -> set[str]:
+    return {f"{ROWS}/{chunk.digest}" for backup in backups for chunk in backup.chunks}
+
+
+def _reference_chunks(backups: Iterable[ClusterBackup]) -> dict[RowChunk, str]:
+    """The distinct chunks that reference blobs, each with the name of a backup that has it."""
+    return {
+        chunk: backup.name
+        for backup in backups
+        for chunk in backup.chunks_of(Table.BLOB_REFERENCES)
+    }
+
+
+def _retain(retained: References, backup: ClusterBackup) -> None:
+    retained.files |= {f"{COMPLETE}/{backup.name}", *_row_files([backup])}
+
+
+def _retain_blobs(
+    target: BackupTarget, retained: References, backups: Iterable[ClusterBackup]
+) -> None:
+    for chunk, name in _reference_chunks(backups).items():
+        try:
+            rows = read_chunk(target, chunk)
+        except CorruptionError as error:
+            raise BackupTargetError(
+                f"the blobs that backup {name} references are unknown, because {error}. Expiry "
+                "resumes when that backup is older than the backups to keep."
+            ) from error
+        for _, key, _, _ in rows:
+            retained.blobs.add(BlobId(key))
+
+
+def _retire(
+    target: BackupTarget, backup: ClusterBackup, retained: References, *, has_marker: bool
+) -> None:
+    """Moves a manifest to ``unfinished/``. Its files stay unless the manifest is really gone."""
+    if not has_marker:
+        write_backup_manifest(target, backup, UNFINISHED)
+    name = f"{COMPLETE}/{backup.name}"
+    remove_from_target(target, name, retained=retained, retired=References({name}))
+    if _exists(target, name):
+        raise BackupTargetError(
+            f"the target accepted the deletion of {name}, but the file still exists. Check the "
+            "target's retention rules."
+        )
+
+
+def _remove_data(
+    target: BackupTarget, backups: Sequence[ClusterBackup], retained: References
+) -> None:
+    """Removes the blobs and rows that only these retired backups reference."""
+    retired = References(_row_files(backups) - retained.files)
+    for chunk in _reference_chunks(backups):
+        # Unreadable rows yield no candidates, so their blobs stay.
+        with suppress(CorruptionError):
+            for _, key, _, _ in read_chunk(target, chunk):
+                if BlobId(key) not in retained.blobs:
+                    retired.blobs.add(BlobId(key))
+    if retired.blobs:
+        # The listing also finds the pieces of a blob whose upload was interrupted.
+        for file in target.list_blob_files():
+            if file.name in retired:
+                remove_from_target(target, file.name, retained=retained, retired=retired)
+    for name in sorted(retired.files):
+        remove_from_target(target, name, retained=retained, retired=retired)

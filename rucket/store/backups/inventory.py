@@ -1,0 +1,53 @@
+"""The blobs that a target holds, according to one listing."""
+
+from __future__ import annotations
+
+from itertools import groupby
+from typing import TYPE_CHECKING
+
+from rucket.store.backups.blob_pieces import (
+    PIECE_FILE_SIZE_BYTES_MAX,
+    PIECE_FILE_SIZE_BYTES_MIN,
+    parse_piece_name,
+)
+from rucket.store.backups.blob_table import BlobTable
+
+if TYPE_CHECKING:
+    from rucket.model.names import BlobId
+    from rucket.ports.backup_target import BackupTarget
+
+
+class Inventory:
+    """Lists a target's blobs; creating it blocks.
+
+    A listing is only evidence that a file exists. A file that it omits may still exist.
+    """
+
+    def __init__(self, target: BackupTarget) -> None:
+        # The number of consecutive pieces from piece 0 on. It is negative if more may be needed.
+        self._counts = BlobTable()
+        pieces = (
+            (*piece, file.size_bytes)
+            for file in target.list_blob_files()
+            if (piece := parse_piece_name(file.name)) is not None
+            and (file.size_bytes is None or file.size_bytes >= PIECE_FILE_SIZE_BYTES_MIN)
+        )
+        for blob_id, group in groupby(pieces, key=lambda piece: piece[0]):
+            sizes = {number: size_bytes for _, number, size_bytes in group}
+            count = 0
+            while count in sizes:
+                count += 1
+            if count:
+                last = sizes[count - 1]
+                is_whole = (
+                    count == len(sizes) and last is not None and last < PIECE_FILE_SIZE_BYTES_MAX
+                )
+                self._counts.add(blob_id, count if is_whole else -count)
+
+    def piece_count(self, blob_id: BlobId) -> int:
+        """How many consecutive pieces of a blob are listed, starting with the first."""
+        return abs(self._counts.get(blob_id) or 0)
+
+    def is_whole(self, blob_id: BlobId) -> bool:
+        """Whether the listed pieces end with a short piece, which can only be the blob's last."""
+        return (self._counts.get(blob_id) or 0) > 0

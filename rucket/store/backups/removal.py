@@ -1,0 +1,64 @@
+"""The only place that deletes backup data from a target.
+
+`tests/unit/store/test_backup_removal.py` enforces this.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from rucket.model.errors import BackupTargetError
+from rucket.ports.backup_target import BLOBS
+from rucket.store.backups.blob_pieces import blob_id_of_file
+from rucket.store.backups.blob_table import BlobTable
+
+if TYPE_CHECKING:
+    from rucket.ports.backup_target import BackupTarget
+
+
+@dataclass(slots=True)
+class References:
+    """The files of some backups, taken from their manifests and rows.
+
+    Attributes:
+        files: the names of all files other than blobs, including the manifests.
+    """
+
+    files: set[str] = field(default_factory=set)
+    blobs: BlobTable = field(default_factory=BlobTable)
+
+    def __contains__(self, name: str) -> bool:
+        if name.startswith(f"{BLOBS}/"):
+            blob_id = blob_id_of_file(posixpath.basename(name))
+            return blob_id is not None and blob_id in self.blobs
+        return name in self.files
+
+
+def remove_from_target(
+    target: BackupTarget, name: str, *, retained: References, retired: References
+) -> None:
+    """Deletes one file of a backup that is no longer needed. Blocks.
+
+    The removal is safe because all of the following hold:
+
+    1. The caller holds the target's lock, so no running backup relies on the file. A target whose
+       lock can be lost checks it before every attempt to delete.
+    2. A backup is retained. The caller has read the references of every retained backup in full.
+    3. No retained backup references the file.
+    4. The file is known to belong to a retired backup. Absence from a listing is never a reason.
+
+    Raises:
+        BackupTargetError: a condition does not hold, or the target refuses the removal.
+    """
+    if not retained.files:
+        reason = "no backup would remain"
+    elif name in retained:
+        reason = "a retained backup references it"
+    elif name not in retired:
+        reason = "it is not known to belong to a retired backup"
+    else:
+        target.remove(name)
+        return
+    raise BackupTargetError(f"{name} was not removed from the backup target, because {reason}")

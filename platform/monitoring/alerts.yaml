@@ -100,6 +100,16 @@ groups:
           summary: Device {{ $labels.path }} of node {{ $labels.node }} in region {{ $labels.region }} is full
           description: "{{ $value | humanizePercentage }} of it are free. Without room, writes are answered 503."
           runbook: docs/operations/devices.md#when-a-disk-is-full
+      - alert: RucketGarbageOld
+        # One hour more than the default storage.garbage.reader_lease_s. All nodes of a cluster report
+        # the same garbage, and max ignores the NaN of a node that is behind.
+        expr: max by (region) (rucket_garbage_oldest_age_seconds) > 7 * 3600
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Garbage collection in region {{ $labels.region }} is stalled
+          description: Deleted data has waited for {{ $value | humanizeDuration }} and still uses disk space.
+          runbook: docs/operations/garbage-collection.md#when-garbage-is-old
       - alert: RucketDeviceUndrainable
         expr: rucket_storage_device_undrainable > 0
         labels: {severity: warning}

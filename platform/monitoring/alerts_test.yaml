@@ -84,6 +84,23 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 4h29m
         exp_samples: []
+  - name: "Garbage: collection stalls in region eu, where node b is behind; region us has a long read"
+    interval: 1m
+    input_series:
+      - {series: 'rucket_garbage_oldest_age_seconds{region="eu", node="a"}', values: "0x59 25000+60x129 0x79"}
+      - {series: 'rucket_garbage_oldest_age_seconds{region="eu", node="b"}', values: "NaN+0x269"}
+      - {series: 'rucket_garbage_oldest_age_seconds{region="us", node="u"}', values: "5000+60x269"}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 59m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 3h
+        exp_samples:
+          - {labels: '{alertname="RucketGarbageOld"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 4h29m
+        exp_samples: []
   - name: "Cluster: region eu is cut into single nodes; region us has one that is behind, with a wrong clock"
     interval: 1m
     input_series:

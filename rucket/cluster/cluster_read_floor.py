@@ -5,15 +5,19 @@
     each node        the lowest of what its processes say, and of where its index stands
     collector        the lowest of what all nodes say
 
-Floors only rise. So what a node said last holds while it doesn't answer: nothing is removed that
-it could have needed then. A node that has been silent for as long as a reader may be doesn't
-count any more.
+Floors only rise, so the last floor of a node still applies while the node is unreachable. One node
+must not stop garbage collection for the whole cluster, so a node is ignored in these cases:
+
+- It is unreachable and out, or has been unreachable for too long.
+- It is stalled and has no open reads (`rucket.service.open_readers`). It then reports `NO_READERS`.
+
+A read on such a node may fail. It cannot return wrong bytes, because blob ids are never reused.
 """
 
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import DeviceError
 from rucket.state.rows import applied_position
@@ -26,6 +30,9 @@ if TYPE_CHECKING:
     from rucket.ports.copies import Member
     from rucket.ports.index import IndexReader
     from rucket.ports.threads import Threads
+
+NO_READERS: Final = (1 << 63) - 1
+"""A floor above all timestamps, so that a leader of the previous release understands it too."""
 
 _logger = logging.getLogger(__name__)
 
@@ -41,13 +48,19 @@ def floor_of_member(
     """
     lock = threads.lock()
 
+    def read_applied_hlc() -> int:
+        with index.snapshot() as snapshot:
+            return applied_position(snapshot)[1]
+
     def floor_hlc() -> int:
         with lock:
             # The index first: a reader that isn't seen among the floors begins later, with a newer
             # snapshot.
-            with index.snapshot() as snapshot:
-                _, applied_hlc = applied_position(snapshot)
+            applied_hlc = read_applied_hlc()
             lowest = lowest_floor_hlc()
+            # Only the processes of a stalled node publish a floor that is ahead of the index.
+            if lowest == applied_hlc + 1 and read_applied_hlc() == applied_hlc:
+                return NO_READERS
         return applied_hlc if lowest is None else min(applied_hlc, lowest)
 
     return floor_hlc
@@ -70,7 +83,12 @@ def floor_of_all(
         known = {each: seen.get(each) or _SeenMember(each, now_s) for each in members.others}
         seen.clear()
         seen.update(known)
-        floors = [each.ask(clock, silence_s_max) for each in known.values()]
+        out = {node.name for node in members.full_map.nodes}
+        out -= {node.name for node in members.map.nodes}
+        floors = [
+            each.ask(clock, 0.0 if member.name in out else silence_s_max)
+            for member, each in known.items()
+        ]
         return min((floor for floor in [own(), *floors] if floor is not None), default=None)
 
     return lowest_floor_hlc
@@ -86,21 +104,24 @@ class _SeenMember:
         self._is_reported = False
 
     def ask(self, clock: Clock, silence_s_max: float) -> int | None:
-        """Its floor; None if it has been silent for too long."""
+        """The node's floor; None if it has no readers or has been unreachable for too long."""
         try:
-            self._floor_hlc = self._member.floor_hlc()
+            floor_hlc = self._member.floor_hlc()
         except DeviceError:
             if clock.monotonic_s() - self._answered_s < silence_s_max:
                 return self._floor_hlc
             if not self._is_reported:
                 self._is_reported = True
                 _logger.warning(
-                    "node %s hasn't answered for %.0f s: blobs that its clients read may be "
-                    "removed from now on",
+                    "node %s has been unreachable for %.0f s. Garbage collection no longer waits "
+                    "for it, so long-running reads on it may fail",
                     self._member.name,
-                    silence_s_max,
+                    clock.monotonic_s() - self._answered_s,
                 )
             return None
         self._answered_s = clock.monotonic_s()
         self._is_reported = False
-        return self._floor_hlc
+        if floor_hlc == NO_READERS:
+            return None  # not remembered: the node may recover and serve reads at any time
+        self._floor_hlc = floor_hlc
+        return floor_hlc

@@ -42,15 +42,17 @@ from rucket.daemon.span_delivery import trace_background_work
 from rucket.daemon.stored_counter import StoredCounter
 from rucket.jobs.compaction import close_removed_segments
 from rucket.jobs.garbage import GarbageCollector, garbage_job, orphans_job
+from rucket.jobs.garbage_age import watch_garbage
 from rucket.jobs.history import history_job
 from rucket.jobs.lifecycle import LifecyclePass
+from rucket.jobs.missed_deletions import MissedDeletions
 from rucket.jobs.refitting import Refitting
 from rucket.jobs.runner import PassingTrouble, Runner, RunnerPorts
 from rucket.jobs.stream_backlog import SILENCE_S
 from rucket.jobs.throttle import Throttle
 from rucket.model.errors import OperatingError
 from rucket.observe.device_metrics import DeviceMetrics
-from rucket.observe.job_metrics import JobMetrics, LifecycleMetrics
+from rucket.observe.job_metrics import GarbageMetrics, JobMetrics, LifecycleMetrics
 from rucket.observe.metric_directory import DIRECTORY as METRICS_DIRECTORY
 from rucket.observe.metrics import StoredMetrics
 from rucket.observe.metrics_server import MetricsServer, process_metrics, serve_metrics
@@ -134,6 +136,10 @@ async def main(
             build_absent_count(own, members, parts.tasks, copies.metrics, resources),
             Refitting(gateway, fit, copies.metrics, rate, throttle).job(),
         ]
+        missed = MissedDeletions(
+            gateway, resources.open_log(), lambda: members.others, current_index
+        )
+        jobs.append(missed.job())
         following = follow_nodes(parts.tasks, parts.index, cluster.settings, cluster.update)
         description = describe_itself(gateway, parts.index, cluster.settings, copies.excess)
         tasks += [
@@ -160,6 +166,7 @@ async def main(
     tasks += [
         *(spawn(runner.run(job), job.title) for job in jobs),
         spawn(runner.follow_switches(), "job-switches"),
+        spawn(watch_garbage(gateway, GarbageMetrics(), current_index), "garbage-age"),
         spawn(_tell_of_jobs(settings, parts, runner), "job-status"),
         *(
             spawn(close_removed_segments(parts.tasks, number, blobs), "removed-segments")
@@ -192,7 +199,8 @@ def _garbage(settings: Settings, parts: GatewayParts) -> Job:
     gate = GarbageGate(settings.storage.directory.garbage_gate)
     lowest_floor_hlc: Callable[[], int | None] = build_leases(settings).lowest_floor_hlc
     if parts.cluster is not None:
-        silence_s_max = settings.storage.garbage.reader_lease_s
+        # Also for a node that cannot be marked out, as in a cluster of three.
+        silence_s_max = min(settings.storage.garbage.reader_lease_s, settings.cluster.out_after_s)
         members = parts.cluster.members
         lowest_floor_hlc = floor_of_all(lowest_floor_hlc, members, SystemClock(), silence_s_max)
     collector = GarbageCollector(parts.gateway, lowest_floor_hlc)

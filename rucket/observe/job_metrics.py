@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from typing import TYPE_CHECKING, Final
 
 from rucket.observe.metric_factory import counter, gauge
@@ -52,6 +53,32 @@ class JobMetrics:
     def paused(self, name: str, *, is_paused: bool) -> None:
         """Whether the job is paused now."""
         self._paused.labels(name).set(is_paused)
+
+
+class GarbageMetrics:
+    """The blobs that wait for garbage collection (`rucket.jobs.garbage_age`)."""
+
+    def __init__(self) -> None:
+        self._count = gauge(
+            "rucket_garbage_blobs",
+            "Unreferenced blobs that wait for garbage collection; NaN while the node's index is "
+            "not current.",
+        )
+        self._age = gauge(
+            "rucket_garbage_oldest_age_seconds",
+            "Time for which the oldest unreferenced blob has waited for garbage collection; 0 if "
+            "there is none, NaN while the node's index is not current.",
+        )
+
+    def measured(self, blob_count: int, age_s: float) -> None:
+        """Records a measurement."""
+        self._count.set(blob_count)
+        self._age.set(age_s)
+
+    def unknown(self) -> None:
+        """Records that this node cannot measure the garbage now."""
+        self._count.set(math.nan)
+        self._age.set(math.nan)
 
 
 class ScrubMetrics:

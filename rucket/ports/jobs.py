@@ -14,6 +14,7 @@ class JobName(enum.StrEnum):
 
     GARBAGE = "garbage"
     ORPHANS = "orphans"
+    MISSED_DELETIONS = "missed-deletions"
     COMPACTION = "compaction"
     DRAIN = "drain"
     CHECKPOINTS = "checkpoints"

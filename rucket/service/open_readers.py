@@ -14,6 +14,12 @@ floor of a process that died goes with it (`rucket.store.lease_files`).
 
 A reader counts for a bounded time: one that has been at it for longer no longer keeps the floor
 down. Should a blob that it needs be removed then, its answer breaks off; bytes are never wrong.
+
+A node of a cluster is *stalled* while its index does not advance and it cannot pass a read barrier,
+for example because its disk is full. New reads wait for that barrier, so they will not use the
+present snapshot. A process of a stalled node that has no open reads therefore publishes the
+timestamp of its index plus one, and the node stops holding back garbage collection
+(`rucket.cluster.cluster_read_floor`).
 """
 
 from __future__ import annotations
@@ -64,8 +70,12 @@ class OpenReaders:
         self._current.open_count += 1
         return self._current
 
-    def raise_floor(self, applied_hlc: int, now_s: float) -> int:
-        """The floor of this process, now that a snapshot of it has shown `applied_hlc`."""
+    def raise_floor(self, applied_hlc: int, now_s: float, stalled_s: float | None = None) -> int:
+        """The floor of this process, now that a snapshot of it has shown `applied_hlc`.
+
+        Args:
+            stalled_s: for how long the node has been stalled at `applied_hlc`; None if it is not.
+        """
         self._earlier.append(self._current)
         self._current = ReadEpoch(applied_hlc, now_s)
         self._earlier = [
@@ -73,4 +83,7 @@ class OpenReaders:
             for epoch in self._earlier
             if epoch.open_count and now_s - epoch.begun_s < self._lease_s_max
         ]
+        # Reads that skip the barrier can overlap for ever, so they share one lease.
+        if stalled_s is not None and (not self._earlier or stalled_s >= self._lease_s_max):
+            return applied_hlc + 1
         return min([applied_hlc, *(epoch.floor_hlc for epoch in self._earlier)])

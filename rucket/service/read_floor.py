@@ -12,6 +12,10 @@ if TYPE_CHECKING:
     from rucket.service.gateway import Gateway
 
 PUBLISH_INTERVAL_S: Final = 1.0
+QUIET_S: Final = 3.0
+"""An index that has not advanced for this long is tested with a read barrier."""
+
+BARRIER_S_MAX: Final = 3.0
 
 _logger = logging.getLogger(__name__)
 
@@ -28,14 +32,41 @@ class FloorLease(Protocol):
         ...
 
 
-async def publish_floor(gateway: Gateway, lease: FloorLease) -> None:
+class StallDetector:
+    """Distinguishes a stalled node from one whose cluster is idle."""
+
+    def __init__(self, gateway: Gateway) -> None:
+        self._gateway = gateway
+        self._applied_hlc: int | None = None
+        self._current_s = 0.0
+
+    async def stalled_s(self, applied_hlc: int) -> float | None:
+        """For how long the node has been stalled at `applied_hlc`; None if it is not stalled."""
+        cluster, clock = self._gateway.cluster, self._gateway.clock
+        if cluster is None or applied_hlc != self._applied_hlc:
+            self._applied_hlc, self._current_s = applied_hlc, clock.monotonic_s()
+            return None
+        if clock.monotonic_s() - self._current_s < QUIET_S:
+            return None
+        try:
+            await self._gateway.tasks.within(BARRIER_S_MAX, cluster.read_barrier())
+        except (OperatingError, TimeoutError):
+            return clock.monotonic_s() - self._current_s
+        self._current_s = clock.monotonic_s()
+        return None
+
+
+async def publish_floor(
+    gateway: Gateway, lease: FloorLease, stalls: StallDetector | None = None
+) -> None:
     """Raises the floor of this process as far as it goes, and publishes it. Where the index can't
     be read, or the floor not be published, the one before stays.
     """
     try:
         with gateway.index.snapshot() as snapshot:
             _, applied_hlc = applied_position(snapshot)
-        floor_hlc = gateway.readers.raise_floor(applied_hlc, gateway.clock.monotonic_s())
+        stalled_s = None if stalls is None else await stalls.stalled_s(applied_hlc)
+        floor_hlc = gateway.readers.raise_floor(applied_hlc, gateway.clock.monotonic_s(), stalled_s)
         await gateway.tasks.run_blocking(lease.publish, floor_hlc)
     except OperatingError as error:
         _logger.warning(
@@ -46,6 +77,7 @@ async def publish_floor(gateway: Gateway, lease: FloorLease) -> None:
 
 async def publish_floor_often(gateway: Gateway, lease: FloorLease) -> NoReturn:
     """The same, for ever."""
+    stalls = StallDetector(gateway)
     while True:
         await gateway.tasks.sleep(PUBLISH_INTERVAL_S)
-        await publish_floor(gateway, lease)
+        await publish_floor(gateway, lease, stalls)

@@ -50,7 +50,7 @@ def test_a_member_answers_with_its_index_where_that_is_lower() -> None:
     log = AppliedLog()
     log.make_bucket()
     stands = log.entries[-1].hlc
-    floors: list[int | None] = [None, stands + 1, stands - 1]
+    floors: list[int | None] = [None, stands + 1000, stands - 1]
     floor_hlc = floor_of_member(log.index, lambda: floors.pop(0), SystemThreads())
 
     assert [floor_hlc() for _ in range(3)] == [stands, stands, stands - 1]

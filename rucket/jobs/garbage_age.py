@@ -1,0 +1,59 @@
+"""Measures how long garbage has been waiting for its removal.
+
+Every node measures it from its own index, so the metric also rises when the leader's maintenance
+process is stuck or the garbage job is paused.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NoReturn
+
+from rucket.jobs.runner import PassingTrouble
+from rucket.model.errors import OperatingError
+from rucket.model.hlc import physical_ms_of
+from rucket.ports.index import Table
+from rucket.state.rows import garbage_since_hlc
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rucket.observe.job_metrics import GarbageMetrics
+    from rucket.service.gateway import Gateway
+
+INTERVAL_S: Final = 5.0
+
+_ROWS_PER_SCAN: Final = 1000
+_SCAN_PAUSE_S: Final = 0.05
+_MS_PER_S: Final = 1000
+
+
+async def measure_garbage(gateway: Gateway) -> tuple[int, float]:
+    """The number of garbage blobs, and the age of the oldest in seconds (0 if there is none)."""
+    count, position = 0, b""
+    oldest_ms = now_ms = gateway.clock.wall_ms()
+    while True:
+        with gateway.index.snapshot() as snapshot:
+            rows = snapshot.scan(Table.GARBAGE, position, None, _ROWS_PER_SCAN)
+        count += len(rows)
+        oldest_ms = min([oldest_ms, *(physical_ms_of(garbage_since_hlc(row)) for _, row in rows)])
+        if len(rows) < _ROWS_PER_SCAN:
+            return count, (now_ms - oldest_ms) / _MS_PER_S
+        position = rows[-1][0] + b"\0"
+        await gateway.tasks.sleep(_SCAN_PAUSE_S)
+
+
+async def watch_garbage(
+    gateway: Gateway, metrics: GarbageMetrics, is_current: Callable[[], bool]
+) -> NoReturn:
+    """Keeps the metrics up to date. They are NaN while this node's index is not current."""
+    trouble = PassingTrouble("garbage metrics", gateway.clock)
+    while True:
+        try:
+            if gateway.cluster is None or is_current():
+                metrics.measured(*await measure_garbage(gateway))
+            else:
+                metrics.unknown()
+        except OperatingError as error:
+            metrics.unknown()
+            trouble.tell(error)
+        await gateway.tasks.sleep(INTERVAL_S)

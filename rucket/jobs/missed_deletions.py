@@ -1,0 +1,96 @@
+"""Deletes the garbage that the leader collected while this node could not be reached.
+
+The leader asks each node once to delete a garbage blob, and then commits `ForgetGarbage`. This job
+finds those commands in the log and repeats the deletions locally. After a restart it begins with
+the oldest record that the node has. Anything older is left to the orphans job.
+
+A node with a full disk can neither store nor apply new records. It reads them from its peers
+instead, so it can free space without writing anything.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING, Final
+
+from rucket import removal
+from rucket.jobs.runner import Job, Turn
+from rucket.model.errors import DeviceError, DeviceUnavailableError, LogPositionLostError
+from rucket.ports.jobs import JobName
+from rucket.state.rows import applied_position
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from rucket.ports.copies import Member
+    from rucket.ports.log import LogEntry, LogOfNode
+    from rucket.service.gateway import Gateway
+
+INTERVAL_S: Final = 5.0
+
+_STEP_PAUSE_S: Final = 0.02
+_STEP_SIZE_BYTES: Final = 1024 * 1024
+
+_logger = logging.getLogger(__name__)
+
+
+class MissedDeletions:
+    """Follows the log on one node of a cluster.
+
+    Args:
+        log: this node's log, for this job alone.
+        peers: returns the other nodes.
+        is_current: whether this node has recently passed a read barrier.
+    """
+
+    def __init__(
+        self,
+        gateway: Gateway,
+        log: LogOfNode,
+        peers: Callable[[], Sequence[Member]],
+        is_current: Callable[[], bool],
+    ) -> None:
+        self._gateway = gateway
+        self._log = log
+        self._peers = peers
+        self._is_current = is_current
+        self._position = 0
+
+    def job(self) -> Job:
+        """The job for the runner."""
+        return Job(
+            name=JobName.MISSED_DELETIONS, step=self.step, unit="records", retry_s=INTERVAL_S
+        )
+
+    async def step(self) -> Turn:
+        """Repeats the deletions in the next records of the log."""
+        gateway, tasks = self._gateway, self._gateway.tasks
+        with gateway.index.snapshot() as snapshot:
+            applied, _ = applied_position(snapshot)
+        entries = await tasks.run_blocking(self._read, applied)
+        if not entries:
+            return Turn(INTERVAL_S)
+        permit = await tasks.run_blocking(removal.permit_collected, entries)
+        for device, part in permit.by_device(gateway.blobs.device_of).items():
+            try:
+                deleting = tasks.run_near_device(device, removal.remove, gateway.blobs, part)
+                await tasks.answer_of(device, deleting)
+            except DeviceUnavailableError as error:
+                _logger.warning("deleted blobs are left to the orphans job: %s", error)
+        self._position = entries[-1].sequence_number
+        return Turn(INTERVAL_S if self._position == applied else _STEP_PAUSE_S, len(entries))
+
+    def _read(self, applied: int) -> Sequence[LogEntry]:
+        """The next committed records, if any are available. Blocks."""
+        while self._position < applied:
+            try:
+                return self._log.read(self._position, applied, _STEP_SIZE_BYTES)
+            except LogPositionLostError as error:
+                self._position = max(self._position + 1, error.first_sequence_number - 1)
+        if not self._is_current():
+            for peer in self._peers():
+                try:
+                    return peer.log(self._position)
+                except DeviceError:
+                    continue  # it is unreachable, or does not have the records
+        return ()

@@ -1,0 +1,166 @@
+"""A stalled, full or dead node does not stop garbage collection, and frees its own space."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from rucket.cluster.cluster_read_floor import NO_READERS, floor_of_all, floor_of_member
+from rucket.cluster.members import Members
+from rucket.jobs.missed_deletions import MissedDeletions
+from rucket.model.errors import DeviceUnavailableError, LogPositionLostError
+from rucket.model.names import BlobId
+from rucket.model.records import ClusterNode
+from rucket.ports.log import LogEntry
+from rucket.runtime.system_threads import SystemThreads
+from rucket.service.ingest import applied_hlc
+from rucket.service.open_readers import OpenReaders
+from rucket.service.read_floor import publish_floor_often
+from rucket.state.commands import DeleteObject, ForgetGarbage, encode_command
+from tests.unit.fakes import FakeClock
+from tests.unit.service.world import World
+from tests.unit.state.applied_log import an_id
+
+LEASE_S = 60.0
+SETTLE_S = 15.0
+
+
+class _Node:
+    """A simulated node with one gateway process that publishes its floor."""
+
+    def __init__(self, barrier: str) -> None:
+        self.barrier = barrier
+        self.world = World()
+        self.gateway = replace(self.world.gateway, cluster=self, readers=OpenReaders(LEASE_S))
+        self._published: int | None = None
+        self.floor_hlc = floor_of_member(self.world.index, lambda: self._published, SystemThreads())
+        self.world.tasks.spawn(publish_floor_often(self.gateway, self), "floor")
+
+    def publish(self, floor_hlc: int) -> None:
+        self._published = floor_hlc
+
+    async def read_barrier(self) -> None:
+        if self.barrier == "fails":
+            raise DeviceUnavailableError("no free space")
+        if self.barrier == "hangs":
+            await self.world.tasks.promise()
+
+    def wait(self, seconds: float) -> None:
+        async def sleep() -> None:
+            await self.world.tasks.sleep(seconds)
+
+        self.world.run(sleep())
+
+
+@pytest.mark.parametrize("barrier", ["fails", "hangs"])
+def test_a_stalled_node_holds_no_garbage_until_it_recovers(barrier: str) -> None:
+    """Its floor applies again as soon as its index advances, even before the next publication."""
+    node = _Node(barrier)
+    stalled_hlc = applied_hlc(node.gateway)
+    node.wait(SETTLE_S)
+    assert node.floor_hlc() == NO_READERS
+
+    node.world.make_bucket("another")
+
+    assert node.floor_hlc() == stalled_hlc + 1
+
+
+def test_an_idle_node_keeps_its_floor() -> None:
+    """It may begin a read at any time."""
+    node = _Node("passes")
+    node.wait(2 * LEASE_S)
+
+    assert node.floor_hlc() == applied_hlc(node.gateway)
+
+
+def test_reads_on_a_stalled_node_hold_garbage_for_one_lease() -> None:
+    """Local reads that keep beginning do not extend the lease."""
+    node = _Node("fails")
+
+    async def scenario() -> list[int]:
+        floors = []
+        await node.world.tasks.sleep(2)
+        for seconds in (LEASE_S - SETTLE_S, 2 * SETTLE_S):
+            node.gateway.readers.begin()
+            await node.world.tasks.sleep(seconds)
+            floors.append(node.floor_hlc())
+        return floors
+
+    assert node.world.run(scenario()) == [applied_hlc(node.gateway), NO_READERS]
+
+
+class _Peer:
+    """Another node, which is unreachable while its floor is None."""
+
+    name = "b"
+
+    def __init__(self, floor: int | None) -> None:
+        self.floor = floor
+
+    def floor_hlc(self) -> int:
+        if self.floor is None:
+            raise DeviceUnavailableError("unreachable")
+        return self.floor
+
+
+def _members(peer: _Peer, *, is_out: bool) -> Members:
+    members = Members("a", lambda _: peer)
+    members.update([ClusterNode("a", "a:1"), ClusterNode("b", "b:1", is_out=is_out)])
+    return members
+
+
+def test_a_node_that_is_out_counts_only_while_it_responds() -> None:
+    """A new leader does not wait for it either."""
+    peer = _Peer(None)
+    lowest = floor_of_all(lambda: 70, _members(peer, is_out=True), FakeClock(), LEASE_S)
+    assert lowest() == 70
+
+    peer.floor = 50
+
+    assert lowest() == 50
+
+
+def test_a_node_that_becomes_unreachable_after_a_stall_is_waited_for() -> None:
+    """It may have recovered and begun reads in between."""
+    peer = _Peer(50)
+    lowest = floor_of_all(lambda: 70, _members(peer, is_out=False), FakeClock(), LEASE_S)
+    floors = []
+    for peer.floor in (50, NO_READERS, None):
+        floors.append(lowest())
+
+    assert floors == [50, 70, 50]
+
+
+@pytest.mark.parametrize("is_current", [True, False])
+def test_a_node_repeats_the_deletions_in_the_log(*, is_current: bool) -> None:
+    """A node that cannot catch up also reads the records of a peer, and commits nothing."""
+    world = World()
+    for name in ("second", "third"):
+        world.make_bucket(name)
+    missed, later, alive = (BlobId(an_id(number)) for number in range(3))
+    world.blobs.finished.update(dict.fromkeys((missed, later, alive), b"data"))
+    commands = {
+        3: ForgetGarbage(an_id(3), (missed,)),
+        4: DeleteObject(an_id(4), 1, "key"),
+        5: ForgetGarbage(an_id(5), (later,)),
+    }
+
+    def read(after: int, *_: int) -> list[LogEntry]:
+        if after + 1 < min(commands):
+            raise LogPositionLostError(after, min(commands))
+        return [LogEntry(after + 1, 0, encode_command(commands[after + 1]))]
+
+    def unreachable(_: int) -> list[LogEntry]:
+        raise DeviceUnavailableError("unreachable")
+
+    peers = [SimpleNamespace(log=unreachable), SimpleNamespace(log=read)]
+    log = SimpleNamespace(read=read)
+    job = MissedDeletions(world.gateway, log, lambda: peers, lambda: is_current)
+    command_count = len(world.commits.commands)
+    for _ in commands:
+        world.run(job.step())
+
+    assert set(world.blobs.finished) == ({later, alive} if is_current else {alive})
+    assert len(world.commits.commands) == command_count

@@ -462,6 +462,8 @@ class AccessKey(Record, frozen=True):
     Attributes:
         sealed_secret: ciphertext (`rucket.service.users` opens it).
         sealed_for: the name that the user had then; empty if it is still the same.
+        user_created_hlc: when its user was created, which distinguishes users that had the same
+            id. It is 0 for a key from before cluster version 4.
     """
 
     access_key_id: str
@@ -469,3 +471,4 @@ class AccessKey(Record, frozen=True):
     sealed_secret: bytes
     created_hlc: int = 0
     sealed_for: str = ""
+    user_created_hlc: Hlc = 0

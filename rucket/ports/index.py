@@ -48,6 +48,7 @@ class Table(enum.IntEnum):
     TOMBSTONES = 20
     CONFLICTS = 21
     REGISTERS = 22
+    ENTITIES = 23
 
 
 Row = tuple[bytes, bytes]

@@ -21,11 +21,13 @@ from rucket.state import (
     cluster_rules,
     cluster_version,
     encryption_rules,
+    entity_rules,
     extent_rules,
     multipart_rules,
     object_rules,
     stream_rules,
     tombstones,
+    user_conversion,
     user_merging,
     user_rules,
     version_merging,
@@ -40,6 +42,7 @@ from rucket.state.commands import (
     ClearLeftovers,
     Command,
     CompleteMultipartUpload,
+    ConvertUsers,
     CreateBucket,
     CreateMultipartUpload,
     DeclarePlacement,
@@ -55,6 +58,7 @@ from rucket.state.commands import (
     JoinRegions,
     MergeAccessKey,
     MergeBucket,
+    MergeEntities,
     MergeRemoval,
     MergeUser,
     MergeVersion,
@@ -65,6 +69,7 @@ from rucket.state.commands import (
     PutAccessKey,
     PutBucketConfiguration,
     PutBucketVersioning,
+    PutEntities,
     PutObject,
     PutPart,
     PutUser,
@@ -135,7 +140,7 @@ def changes_something(command: Command, outcome: Outcome) -> bool:
             return outcome.existed
         case MergeVersion() | MergeRemoval() | MergeBucket() | MergeUser() | MergeAccessKey():
             return not outcome.existed
-        case RaiseClusterVersion():
+        case RaiseClusterVersion() | MergeEntities() | ConvertUsers():
             return not outcome.existed
         case _:
             return True
@@ -196,6 +201,12 @@ def apply_command(
             return cluster_rules.pause_moving(command, hlc, transaction)
         case RaiseClusterVersion():
             return cluster_version.raise_cluster_version(command, hlc, transaction)
+        case ConvertUsers():
+            return user_conversion.convert_users(hlc, transaction)
+        case PutEntities():
+            return entity_rules.put_entities(command, hlc, transaction)
+        case MergeEntities():
+            return entity_rules.merge_entities(command, hlc, transaction)
         case DeclarePlacement():
             return cluster_rules.declare_placement(command, hlc, transaction)
         case ForgetCluster():

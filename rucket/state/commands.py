@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Annotated, get_args
 
 import msgspec
 
+from rucket.model.entities import Entity, EntityWrite  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.errors import UnknownFormatError
 from rucket.model.formats import unknown_format
 from rucket.model.records import (
@@ -483,6 +484,7 @@ class MergeUser(Record, frozen=True, tag=29):
     """Makes, changes or removes (None) a user as another region did at `changed_hlc`.
 
     `removed` says by canonical id when users of that name were removed, with all access keys.
+    `facts` are merged one by one from cluster version 4 on, and ignored before.
     """
 
     commit_id: Id
@@ -490,6 +492,7 @@ class MergeUser(Record, frozen=True, tag=29):
     user: User | None
     changed_hlc: Hlc
     removed: dict[str, Hlc] = {}
+    facts: tuple[Entity, ...] = ()
 
 
 class MergeAccessKey(Record, frozen=True, tag=30):
@@ -585,6 +588,27 @@ class AbandonBlobs(Record, frozen=True, tag=37):
     blob_ids: tuple[Id, ...]
 
 
+class PutEntities(Record, frozen=True, tag=38):
+    """Writes or deletes replicated entities atomically (`rucket.state.entities`)."""
+
+    commit_id: Id
+    writes: tuple[EntityWrite, ...]
+    region: str = ""
+
+
+class MergeEntities(Record, frozen=True, tag=39):
+    """Merges entities from another region or a backup, each by the rule of its kind."""
+
+    commit_id: Id
+    entities: tuple[Entity, ...]
+
+
+class ConvertUsers(Record, frozen=True, tag=40):
+    """Converts the next batch of users to facts (`rucket.state.user_conversion`)."""
+
+    commit_id: Id
+
+
 Command = (
     CreateBucket
     | DeleteBucket
@@ -623,6 +647,9 @@ Command = (
     | RaiseClusterVersion
     | GiveBucket
     | DeclarePlacement
+    | PutEntities
+    | MergeEntities
+    | ConvertUsers
 )
 
 COMMAND_FORMAT_VERSION = 2

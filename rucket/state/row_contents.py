@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.model.encryption import decode_encryption_record, stream_size_bytes, streams_of
+from rucket.model.entities import Entity
 from rucket.model.errors import CorruptionError, CorruptRowError, UnknownFormatError
 from rucket.model.records import (
     NULL_VERSION,
@@ -27,6 +28,8 @@ from rucket.model.records import (
 from rucket.ports.index import Table
 from rucket.state import rows
 from rucket.state.cluster_version import CLUSTER_VERSION
+from rucket.state.entities import ENTITY, key_of_entity_row
+from rucket.state.entity_kinds import KINDS, VIEWS, decode_value
 from rucket.state.outcomes import (
     IDLE_COUNT_MIN,
     OUTCOME_COUNT_MIN,
@@ -36,6 +39,7 @@ from rucket.state.outcomes import (
     is_idle_key,
 )
 from rucket.state.tombstones import decode_history_key
+from rucket.state.user_view import user_row_problems
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -227,6 +231,16 @@ def _register(key: bytes, value: bytes) -> DecodedRow:
     return DecodedRow(parts, rows.REGISTER.decode(value))
 
 
+def _entity(key: bytes, value: bytes) -> DecodedRow:
+    entity = ENTITY.decode(value)
+    if entity.key != key_of_entity_row(key):
+        raise ValueError("it holds an entity with a different key")
+    decode_value(entity.key, entity.value)
+    kind = KINDS[entity.key.kind]
+    parts = zip(kind.key_parts, (entity.key.owner, entity.key.name), strict=False)
+    return DecodedRow({"kind": kind.name, **dict(parts)}, entity)
+
+
 _DECODERS: dict[Table, Callable[[bytes, bytes], DecodedRow]] = {
     Table.META: _meta,
     Table.BUCKETS: lambda key, value: DecodedRow({"name": key.decode()}, rows.BUCKET.decode(value)),
@@ -260,6 +274,7 @@ _DECODERS: dict[Table, Callable[[bytes, bytes], DecodedRow]] = {
     Table.TOMBSTONES: lambda key, value: _history(key, rows.TOMBSTONE.decode(value)),
     Table.CONFLICTS: _conflict,
     Table.REGISTERS: _register,
+    Table.ENTITIES: _entity,
 }
 
 
@@ -397,7 +412,14 @@ def _user_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
         f"the row for its {attribute} is missing"
         for attribute, value in attributes
         if rows.find_user_name(snapshot, attribute, value) != user.name
-    ]
+    ] + user_row_problems(snapshot, user)
+
+
+def _entity_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
+    entity = row.value
+    assert isinstance(entity, Entity)
+    view = VIEWS.get(entity.key.kind)
+    return [] if view is None else view.problems(snapshot, entity)
 
 
 def _access_key_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
@@ -449,4 +471,5 @@ _RELATIONS: dict[Table, Callable[[Snapshot, DecodedRow], list[str]]] = {
     Table.OUTCOMES: _outcome_problems,
     Table.LEFTOVERS: _unreferenced,
     Table.CONFLICTS: _unreferenced,
+    Table.ENTITIES: _entity_problems,
 }

@@ -27,6 +27,7 @@
 | TOMBSTONES        | see `rucket.state.tombstones`            | Tombstone                    |
 | CONFLICTS         | the same                                 | Conflict                     |
 | REGISTERS         | see `rucket.state.registers`             | Register                     |
+| ENTITIES          | see `rucket.state.entities`              | Entity                       |
 
 Numbers in keys are big-endian, so that byte order is their order; bucket ids are u64, part numbers
 u16. ~hlc is 2^64-1 less the stamp: the newest version comes first. OBJECTS has the current version
@@ -190,7 +191,7 @@ UPLOAD = Codec(MultipartUpload)
 PART = Codec(Part)
 COMPLETED_UPLOAD = Codec(CompletedUpload)
 USER = Codec(User)
-ACCESS_KEY = Codec(AccessKey)
+ACCESS_KEY = GrownCodec(AccessKey, 5)
 REGION_NODE = GrownCodec(ClusterNode, 6)
 AGREED_PLACEMENT = Codec(AgreedPlacement)
 STREAM_POSITION = Codec(StreamPosition)

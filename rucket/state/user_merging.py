@@ -1,4 +1,7 @@
-"""Merging of users and access keys from other regions. The last change wins.
+"""Merges users and access keys from other regions as whole records. The last change wins.
+
+From cluster version 4 on, `rucket.state.user_commands` merges each fact of a user on its own. It
+uses this module for names, attributes and access keys.
 
 A user is known by the canonical id. Regions that were on their own may each have a user of the same
 name: the one made first keeps it, and the other one is called NAME-ID from then on, with all access
@@ -65,11 +68,11 @@ def merge_user(command: MergeUser, hlc: int, transaction: Transaction) -> Outcom
     if max(command.changed_hlc, *command.removed.values(), 0) >= hlc:
         return Conflicted()
     for canonical_id, removed_hlc in command.removed.items():
-        _note_removal(command.name, canonical_id, removed_hlc, transaction)
+        note_removal(command.name, canonical_id, removed_hlc, transaction)
     user = command.user
     if user is None:
         return _merge_removal(command, hlc, transaction)
-    user = _with_own_name(user, hlc, transaction)
+    user = with_own_name(user, hlc, transaction)
     existing = find_user(transaction, user.name)
     if existing is None:
         removed = changes_noted(transaction, Kind.USER_REMOVAL, user.name)
@@ -79,10 +82,15 @@ def merge_user(command: MergeUser, hlc: int, transaction: Transaction) -> Outcom
     if not _is_later((command.changed_hlc, user), (known_hlc, existing)):
         return Committed(hlc, existed=True)
     put_register(transaction, Kind.USER, user.name, Register(command.changed_hlc))
+    replace_user(existing, user, transaction)
+    return Committed(hlc)
+
+
+def replace_user(existing: User | None, user: User, transaction: Transaction) -> None:
+    """Writes the rows of a user. If another user has the e-mail address, the older one keeps it."""
     if existing is not None:
         delete_attributes(transaction, existing)
     _put(_with_free_attributes(user, transaction), transaction)
-    return Committed(hlc)
 
 
 def _merge_removal(command: MergeUser, hlc: int, transaction: Transaction) -> Outcome:
@@ -98,26 +106,30 @@ def _merge_removal(command: MergeUser, hlc: int, transaction: Transaction) -> Ou
     return Committed(hlc)
 
 
-def _note_removal(name: str, canonical_id: str, removed_hlc: int, transaction: Transaction) -> None:
-    """Notes that a user was removed, and removes the access keys of that time."""
+def note_removal(name: str, canonical_id: str, removed_hlc: int, transaction: Transaction) -> bool:
+    """Records that a user was deleted, and removes the access keys that existed then. Returns
+    whether the deletion was new.
+    """
     known = find_register(transaction, Kind.USER_REMOVAL, name, canonical_id)
     if known is not None and known.hlc >= removed_hlc:
-        return
+        return False
     put_register(transaction, Kind.USER_REMOVAL, name, Register(removed_hlc), canonical_id)
     name_here = find_user_name(transaction, "canonical_id", canonical_id)
-    for access_key in [] if name_here is None else _access_keys_of(name_here, transaction):
+    for access_key in [] if name_here is None else access_keys_of(name_here, transaction):
         if access_key.created_hlc <= removed_hlc:
-            _delete_access_key(access_key, transaction)
+            delete_key_rows(access_key, transaction)
+    return True
 
 
-def _access_keys_of(user_name: str, transaction: Transaction) -> list[AccessKey]:
+def access_keys_of(user_name: str, transaction: Transaction) -> list[AccessKey]:
+    """All access keys of a user."""
     prefix = access_key_attribute(user_name)
     rows = transaction.scan(Table.USER_ATTRIBUTES, prefix, prefix_end(prefix), sys.maxsize)
     found = [find_access_key(transaction, key[len(prefix) :].decode()) for key, _ in rows]
     return [access_key for access_key in found if access_key is not None]
 
 
-def _with_own_name(user: User, hlc: int, transaction: Transaction) -> User:
+def with_own_name(user: User, hlc: int, transaction: Transaction) -> User:
     """The user with the name here. If another user has it, one of them is renamed."""
     name_here = find_user_name(transaction, "canonical_id", user.canonical_id)
     if name_here is not None:
@@ -131,7 +143,7 @@ def _with_own_name(user: User, hlc: int, transaction: Transaction) -> User:
     if second is user:
         return renamed
     changed_hlc = user_changed_hlc(transaction, other.name)
-    access_keys = _access_keys_of(other.name, transaction)
+    access_keys = access_keys_of(other.name, transaction)
     remove_user(other, transaction)
     forget_user(transaction, other.name)
     put_register(transaction, Kind.USER, renamed.name, Register(changed_hlc))
@@ -197,7 +209,7 @@ def merge_access_key(command: MergeAccessKey, hlc: int, transaction: Transaction
     register = Register(command.changed_hlc, access_key is None)
     put_register(transaction, Kind.ACCESS_KEY, access_key_id, register)
     if existing is not None:
-        _delete_access_key(existing, transaction)
+        delete_key_rows(existing, transaction)
     if access_key is not None:
         name = find_user_name(transaction, "canonical_id", command.canonical_id)
         removed = changes_noted(transaction, Kind.USER_REMOVAL, access_key.user_name)
@@ -206,7 +218,8 @@ def merge_access_key(command: MergeAccessKey, hlc: int, transaction: Transaction
     return Committed(hlc)
 
 
-def _delete_access_key(access_key: AccessKey, transaction: Transaction) -> None:
+def delete_key_rows(access_key: AccessKey, transaction: Transaction) -> None:
+    """Removes the rows of an access key, but not its register."""
     transaction.delete(Table.ACCESS_KEYS, access_key.access_key_id.encode())
     attribute = access_key_attribute(access_key.user_name, access_key.access_key_id)
     transaction.delete(Table.USER_ATTRIBUTES, attribute)

@@ -20,6 +20,7 @@ from rucket.model.crc32c import crc32c
 from rucket.model.encryption import EncryptionRecord, decode_encryption_record
 from rucket.state import rows
 from rucket.state.commands import Command, decode_command, encode_command
+from rucket.state.entities import ENTITY
 from rucket.state.outcomes import decode_outcome, encode_outcome
 from rucket.store.blobs.blob_file_format import decode_checks, decode_footer
 from rucket.store.blobs.packed.moved_map_format import decode_moved_map
@@ -50,6 +51,7 @@ _ROWS: dict[str, tuple[Any, int]] = {
     "row-completed-upload": (rows.COMPLETED_UPLOAD, 6),
     "row-user": (rows.USER, 3),
     "row-access-key": (rows.ACCESS_KEY, 3),
+    "row-entity": (ENTITY, 3),
 }
 """The codec of each kind of row, and how many fields its first version had."""
 
@@ -109,7 +111,8 @@ def test_a_row_of_the_future_reads_without_what_it_has_more(name: str) -> None:
     encoded = (_DIRECTORY / f"{name}.v1").read_bytes()
     record = codec.decode(encoded)
     fields = msgspec.msgpack.decode(encoded[1:])
-    longer = encoded[:1] + msgspec.msgpack.encode([*fields, {"a field": "of the future"}])
+    all_fields = msgspec.msgpack.decode(msgspec.msgpack.encode(record))  # including omitted ones
+    longer = encoded[:1] + msgspec.msgpack.encode([*all_fields, {"a field": "of the future"}])
 
     assert codec.decode(longer) == record
     for count in range(mandatory_count, len(fields)):

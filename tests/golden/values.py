@@ -9,6 +9,7 @@ from rucket.model.bind_address import BindAddress
 from rucket.model.configurations import Tag, encode_configuration
 from rucket.model.crc32c import crc32c
 from rucket.model.encryption import EncryptionRecord, encode_encryption_record
+from rucket.model.entities import Entity, EntityWrite
 from rucket.model.records import (
     NULL_VERSION,
     AccessKey,
@@ -53,7 +54,7 @@ from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.ports.index import Table
 from rucket.ports.log import LogEntry
 from rucket.service.bucket_replication.notes import FAILURE, LOOK, Failure, FailureName, Look
-from rucket.state import rows
+from rucket.state import entities, rows
 from rucket.state.commands import (
     COMMAND_FORMAT_VERSION,
     AbandonBlobs,
@@ -64,6 +65,7 @@ from rucket.state.commands import (
     ClearLeftovers,
     Command,
     CompleteMultipartUpload,
+    ConvertUsers,
     CreateBucket,
     CreateMultipartUpload,
     DeclarePlacement,
@@ -81,6 +83,7 @@ from rucket.state.commands import (
     JoinRegions,
     MergeAccessKey,
     MergeBucket,
+    MergeEntities,
     MergeRemoval,
     MergeUser,
     MergeVersion,
@@ -92,6 +95,7 @@ from rucket.state.commands import (
     PutAccessKey,
     PutBucketConfiguration,
     PutBucketVersioning,
+    PutEntities,
     PutObject,
     PutPart,
     PutUser,
@@ -112,6 +116,7 @@ from rucket.state.outcomes import (
     encode_outcome_row,
     idle_row,
 )
+from rucket.state.user_facts import INLINE_POLICY
 from rucket.store.backup_manifest import BACKUP_MANIFEST, BackupManifest
 from rucket.store.backups.blob_pieces import encode_piece
 from rucket.store.backups.manifest import CLUSTER_BACKUP, ClusterBackup, RowChunk, name_at
@@ -189,6 +194,10 @@ DEVICES = (
     KnownDevice(4, "0123456789abcdef", "/mnt/slow", DeviceUse.DRAINING, was_drained=True),
 )
 
+ENTITY = Entity(
+    INLINE_POLICY.key("a" * 64, "read"), INLINE_POLICY.codec.encode(b"{}"), HLC, HLC + 1
+)
+
 COMMANDS: list[Command] = [
     CreateBucket(ID, "bucket", "a" * 64, "eu-west-1", "eu"),
     DeleteBucket(ID, 7, "bucket"),
@@ -243,7 +252,7 @@ COMMANDS: list[Command] = [
     MergeRemoval(ID, 7, "bucket", "key", VersionName(HLC, OTHER_ID), GRAVE),
     MergeBucket(ID, BucketState("bucket", BUCKET, HLC, HLC, {"cors": HLC}), is_needed=True),
     MergeBucket(ID, BucketState("bucket", None, HLC, removed={"a" * 64: HLC})),
-    MergeUser(ID, "alice", USER, HLC, {"b" * 64: HLC}),
+    MergeUser(ID, "alice", USER, HLC, {"b" * 64: HLC}, (ENTITY,)),
     MergeAccessKey(ID, "ALICEKEY", ACCESS_KEY, HLC, "a" * 64),
     JoinRegions(ID, "eu"),
     ForgetHistory(ID, (ForgottenRow(b"key", HLC),), (ForgottenRow(b"other", HLC),)),
@@ -252,6 +261,9 @@ COMMANDS: list[Command] = [
     GiveBucket(ID, 7, "bucket", "b" * 64, b"ownership"),
     AbandonBlobs(ID, (ID, bytes(16))),
     DeclarePlacement(ID, "node-4", PlacementChoice("zone-aware", 3)),
+    PutEntities(ID, (EntityWrite(ENTITY.key, ENTITY.value), EntityWrite(ENTITY.key, None)), "eu"),
+    MergeEntities(ID, (ENTITY,)),
+    ConvertUsers(ID),
 ]
 
 OUTCOMES: list[Outcome] = [
@@ -319,6 +331,7 @@ def golden_bytes() -> dict[str, bytes]:
             Conflict(METADATA, CONTENT, VersionName(HLC, OTHER_ID), True, HLC)  # noqa: FBT003
         ),
         "row-register.v1": rows.REGISTER.encode(Register(HLC, True, "detail")),  # noqa: FBT003
+        "row-entity.v1": entities.ENTITY.encode(ENTITY),
         "row-access-key.v1": rows.ACCESS_KEY.encode(ACCESS_KEY),
     }
     files["scrub-cursor.v1"] = SCRUB_CURSOR.encode(

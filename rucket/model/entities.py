@@ -1,0 +1,54 @@
+"""Replicated entities as values: the same record is a row, part of a command and a message."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import msgspec
+
+from rucket.model.records import Hlc, Record
+
+KindNumber = Annotated[int, msgspec.Meta(ge=0, lt=1 << 16)]
+"""The number of a kind of entity. It is a u16 in the keys of rows."""
+
+
+class EntityKey(Record, frozen=True):
+    """Identifies an entity.
+
+    Attributes:
+        owner: the id of whatever the entity belongs to, such as a user.
+        name: distinguishes entities of one kind and owner. Empty if there is only one.
+    """
+
+    kind: KindNumber
+    owner: str
+    name: str = ""
+
+
+class EntityWrite(Record, frozen=True):
+    """A new value for an entity, encoded by the codec of its kind. None deletes the entity."""
+
+    key: EntityKey
+    value: bytes | None
+
+
+class Entity(Record, frozen=True):
+    """The state of an entity.
+
+    Attributes:
+        value: encoded by the codec of its kind. None is a tombstone.
+        hlc: the timestamp of the write.
+        inferred_hlc: 0 for an explicit write. Otherwise the value was inferred from a whole record
+            with this timestamp, and `hlc` is that of the newest explicit write that the value
+            supersedes (`rucket.state.whole_users`).
+    """
+
+    key: EntityKey
+    value: bytes | None
+    hlc: Hlc
+    inferred_hlc: Hlc = 0
+
+    @property
+    def newest_hlc(self) -> int:
+        """The later of the two timestamps."""
+        return max(self.hlc, self.inferred_hlc)

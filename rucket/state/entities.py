@@ -1,0 +1,132 @@
+"""Replicated entities: how a kind is declared, and how its rows are stored and merged. Pure.
+
+::
+
+    ENTITIES   kind (u16), ordered(owner), name   Entity
+
+Every entity is merged on its own, so a write to one entity never undoes a write to another. A
+deletion leaves a tombstone. `rucket.state.entity_kinds` lists the declarations.
+"""
+
+from __future__ import annotations
+
+import struct
+import sys
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+
+from rucket.model.entities import Entity, EntityKey, EntityWrite
+from rucket.ports.index import Table
+from rucket.state.cluster_version import cluster_version
+from rucket.state.rows import Codec, ordered, prefix_end, unordered
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rucket.ports.index import Snapshot, Transaction
+
+T = TypeVar("T")
+
+ENTITIES_VERSION: Final = 4
+"""The first cluster version that stores entities."""
+
+ENTITY: Final = Codec(Entity)
+
+_KIND = struct.Struct(">H")
+
+
+def latest_or_deleted(entity: Entity) -> tuple[int, int, bool, bytes]:
+    """Merge rule: the last write wins, and a deletion wins a tie. Use it for grants."""
+    return entity.hlc, entity.inferred_hlc, entity.value is None, entity.value or b""
+
+
+def latest_or_present(entity: Entity) -> tuple[int, int, bool, bytes]:
+    """Merge rule: the last write wins, and a deletion loses a tie. Use it for restrictions."""
+    return entity.hlc, entity.inferred_hlc, entity.value is not None, entity.value or b""
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class EntityKind(Generic[T]):
+    """The declaration of a kind of entity.
+
+    Attributes:
+        number: identifies the kind on disk and in messages. Never reuse a number.
+        name: identifies the kind in reports.
+        key_parts: what the owner and, if the kind has one, the name of a key mean.
+        codec: encodes the values.
+        merge_rule: ranks the states of one entity. The state with the highest rank wins, so the
+            result does not depend on the order in which states arrive.
+        since_version: the first cluster version that knows the kind.
+    """
+
+    number: int
+    name: str
+    key_parts: tuple[str] | tuple[str, str]
+    codec: Codec[T]
+    merge_rule: Callable[[Entity], tuple[Any, ...]]
+    since_version: int = ENTITIES_VERSION
+
+    def key(self, owner: str, name: str = "") -> EntityKey:
+        """The key of an entity of this kind."""
+        return EntityKey(self.number, owner, name)
+
+    def write(self, owner: str, value: T | None, name: str = "") -> EntityWrite:
+        """A write for `PutEntities`. A `value` of None deletes the entity."""
+        encoded = None if value is None else self.codec.encode(value)
+        return EntityWrite(self.key(owner, name), encoded)
+
+    def get(self, snapshot: Snapshot, owner: str, name: str = "") -> T | None:
+        """The value of an entity, or None if it does not exist or was deleted."""
+        entity = find_entity(snapshot, self.key(owner, name))
+        return None if entity is None or entity.value is None else self.codec.decode(entity.value)
+
+    def entities_of(self, snapshot: Snapshot, owner: str) -> list[Entity]:
+        """All entities of this kind that belong to `owner`, by name, including tombstones."""
+        prefix = entity_row_key(self.key(owner))
+        rows = snapshot.scan(Table.ENTITIES, prefix, prefix_end(prefix), sys.maxsize)
+        return [ENTITY.decode(value) for _, value in rows]
+
+    def merge(self, transaction: Transaction, entity: Entity) -> bool:
+        """Stores `entity` if it outranks the stored state, and returns whether it did."""
+        stored = find_entity(transaction, entity.key)
+        if stored is not None and self.merge_rule(stored) >= self.merge_rule(entity):
+            return False
+        put_entity(transaction, entity)
+        return True
+
+
+def has_entities(snapshot: Snapshot) -> bool:
+    """Whether the cluster version in force allows entities."""
+    return cluster_version(snapshot) >= ENTITIES_VERSION
+
+
+def kind_prefix(number: int) -> bytes:
+    """The prefix of the keys of all ENTITIES rows of a kind."""
+    return _KIND.pack(number)
+
+
+def entity_row_key(key: EntityKey) -> bytes:
+    """The key of an ENTITIES row."""
+    return kind_prefix(key.kind) + ordered(key.owner) + key.name.encode()
+
+
+def key_of_entity_row(row_key: bytes) -> EntityKey:
+    """The inverse of `entity_row_key`."""
+    owner, end = unordered(row_key, _KIND.size)
+    return EntityKey(_KIND.unpack_from(row_key)[0], owner, row_key[end:].decode())
+
+
+def find_entity(snapshot: Snapshot, key: EntityKey) -> Entity | None:
+    """The state of an entity, which may be a tombstone. None if it was never written."""
+    value = snapshot.get(Table.ENTITIES, entity_row_key(key))
+    return None if value is None else ENTITY.decode(value)
+
+
+def put_entity(transaction: Transaction, entity: Entity) -> None:
+    """Stores an entity, whatever its stored state is."""
+    transaction.put(Table.ENTITIES, entity_row_key(entity.key), ENTITY.encode(entity))
+
+
+def forget_entity(transaction: Transaction, key: EntityKey) -> None:
+    """Removes a row and leaves no tombstone. Another row must keep it from coming back."""
+    transaction.delete(Table.ENTITIES, entity_row_key(key))

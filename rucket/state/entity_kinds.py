@@ -1,0 +1,89 @@
+"""The list of all kinds of replicated entity. Pure.
+
+To add a kind, declare an `EntityKind` and list it in `KINDS`. Storage, replication between regions,
+full sync, backup, restore and `rucket verify` need no other change. A kind needs a `View` only if
+other rows are derived from it, or if its writes have preconditions.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final, Protocol
+
+from rucket.model.errors import CorruptionError, UnknownFormatError
+from rucket.ports.index import Table
+from rucket.state.entities import kind_prefix
+from rucket.state.rows import prefix_end
+from rucket.state.user_facts import USER_KINDS
+from rucket.state.user_view import UserView
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rucket.model.entities import Entity, EntityKey, EntityWrite
+    from rucket.ports.index import Snapshot, Transaction
+    from rucket.state.entities import EntityKind
+    from rucket.state.outcomes import Rejected
+
+
+class View(Protocol):
+    """Stores the entities of some kinds together with the rows that are derived from them.
+
+    Each call gets at least one entity, and all entities of a call have the same owner.
+    """
+
+    def check(self, snapshot: Snapshot, writes: Sequence[EntityWrite]) -> Rejected | None:
+        """The reason to reject a client's writes, if there is one."""
+        ...
+
+    def write(self, entities: Sequence[Entity], region: str, transaction: Transaction) -> None:
+        """Stores a client's writes, which `check` has accepted."""
+        ...
+
+    def merge(self, entities: Sequence[Entity], transaction: Transaction) -> bool:
+        """Merges entities from another region or a backup. Returns whether any row changed."""
+        ...
+
+    def problems(self, snapshot: Snapshot, entity: Entity) -> list[str]:
+        """The contradictions between an entity and the derived rows."""
+        ...
+
+
+KINDS: Final[dict[int, EntityKind[Any]]] = {**USER_KINDS}
+"""All kinds, by number."""
+
+VIEWS: Final[dict[int, View]] = dict.fromkeys(USER_KINDS, UserView())
+"""The view of each kind that has one, by the kind's number."""
+
+
+def decode_value(key: EntityKey, value: bytes | None) -> object:
+    """The decoded value of an entity, or None for a tombstone.
+
+    Raises:
+        UnknownFormatError: a newer release declared the kind or encoded the value.
+        CorruptionError: the key or the value does not match the declaration.
+    """
+    kind = KINDS.get(key.kind)
+    if kind is None:
+        raise UnknownFormatError("an entity", key.kind, max(KINDS), "kind")
+    if key.name and len(kind.key_parts) == 1:
+        raise CorruptionError(f"an entity of kind {kind.name}", "its key has an unexpected name")
+    return None if value is None else kind.codec.decode(value)
+
+
+def is_storable(entity: Entity | EntityWrite, version: int) -> bool:
+    """Whether an entity matches a declaration that cluster version `version` knows."""
+    try:
+        decode_value(entity.key, entity.value)
+    except (CorruptionError, UnknownFormatError):
+        return False
+    return KINDS[entity.key.kind].since_version <= version
+
+
+def newest_version_stored(snapshot: Snapshot) -> int:
+    """The cluster version that is needed to store all entities of an index, or 0 if it has none."""
+    versions = [
+        kind.since_version
+        for number, kind in KINDS.items()
+        if snapshot.scan(Table.ENTITIES, kind_prefix(number), prefix_end(kind_prefix(number)), 1)
+    ]
+    return max(versions, default=0)

@@ -172,7 +172,10 @@ class CatchingUp:
             await self._user.take_over(entries)
         self._asked_s = self._clock.monotonic_s()
         if fetched.anchor is None:
-            self._ask_for_more(name)
+            if entries:
+                self._ask_for_more(name)
+            else:
+                self._asked_s = 0.0  # That node has nothing more, so another one may be asked.
             return None
         if fetched.anchor.sequence_number != self._commands.last:
             raise CorruptionError("the answer of another node", "it doesn't end where it says")

@@ -6,9 +6,11 @@ stamps, but for the time that the leader gave the batch: all nodes come to the s
 
 from __future__ import annotations
 
+import zlib
 from typing import TYPE_CHECKING
 
 from rucket.cluster.consensus.entries import decode_batch
+from rucket.cluster.consensus.messages import Tip
 from rucket.model.errors import CorruptionError
 from rucket.ports.log import LogEntry
 
@@ -17,16 +19,29 @@ if TYPE_CHECKING:
     from rucket.store.wal.wal import Wal
 
 
+def tip_of(entry: LogEntry) -> Tip:
+    """Return what identifies a command when nodes compare their histories."""
+    return Tip(entry.sequence_number, entry.hlc, zlib.crc32(entry.payload))
+
+
 class CommittedCommands:
     """The log of commands, and where it ends.
 
     Args:
         log: holds what is committed, and nothing else.
+
+    Attributes:
+        tip: the last command. It lags behind `last` while commands are being written.
     """
 
     def __init__(self, log: Wal) -> None:
         self.log = log
-        self.last_hlc = 0
+        self.tip = Tip(0, 0, 0)
+
+    @property
+    def last_hlc(self) -> int:
+        """The HLC timestamp of the last command."""
+        return self.tip.hlc
 
     @property
     def last(self) -> int:
@@ -40,11 +55,10 @@ class CommittedCommands:
             CorruptionError, UnknownFormatError: it isn't what was written.
         """
         self.log.open()
-        if applied == self.last:
-            self.last_hlc = applied_hlc
+        self.tip = Tip(self.last, applied_hlc if applied == self.last else 0, 0)
         if self.last and self.last >= self.log.first_sequence_number():
             for entries in self.log.replay(self.last - 1):
-                self.last_hlc = entries[-1].hlc
+                self.tip = tip_of(entries[-1])
 
     def of_entry(self, journal: Journal, entry: Entry) -> list[LogEntry]:
         """The commands of an entry, without those that are in the log already.
@@ -73,4 +87,4 @@ class CommittedCommands:
         for entry in journal.slice(start + 1, last_index):
             if entries := self.of_entry(journal, entry):
                 self.log.take_over_at_once(entries)
-                self.last_hlc = entries[-1].hlc
+                self.tip = tip_of(entries[-1])

@@ -35,6 +35,7 @@ class Electorate:
         self._begun_s = clock.monotonic_s()
         self._lost_s: dict[str, float] = {}  # since when a node that was reachable isn't
         self._adjusted_s = 0.0
+        self._unreported: dict[str, str] = {}  # changes that this node has proposed, by name
 
     def found(self, name: str) -> None:
         """A node can be reached."""
@@ -63,6 +64,7 @@ class Electorate:
         if now_s - self._adjusted_s < _ADJUST_S:
             return
         self._adjusted_s = now_s
+        self._report_completed(member)
         change = next_change(
             VotersSeen(
                 own=member.name,
@@ -88,7 +90,22 @@ class Electorate:
         if what == HAND_OVER:
             member.transfer()
         elif member.change(what, name):
-            _logger.info("%s: %s", "new voter" if what == ADD else "no voter any more", name)
+            self._unreported[name] = what
+            _logger.info("Proposed to %s voter %s.", "add" if what == ADD else "remove", name)
+
+    def _report_completed(self, member: Member) -> None:
+        """Log a change once it is in effect. A new voter must also have the Raft log by then."""
+        if not self._unreported or member.has_pending_change:
+            return
+        for name, what in list(self._unreported.items()):
+            is_voter = name in member.members
+            if what == ADD and is_voter:
+                if not member.confirmed_indexes().get(name):
+                    continue
+                _logger.info("new voter: %s", name)
+            elif what != ADD and not is_voter:
+                _logger.info("no longer a voter: %s", name)
+            del self._unreported[name]
 
     def _has_caught_up(self, sequence_number: int) -> bool:
         return 0 <= self._commands.last - sequence_number <= _READY_COMMANDS_MAX

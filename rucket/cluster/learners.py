@@ -46,6 +46,11 @@ class Learners:
         while len(self._kept) > KEPT_COUNT_MAX or self._size_bytes > KEPT_SIZE_BYTES_MAX:
             self._size_bytes -= len(self._kept.popleft().payload)
 
+    def recent(self, sequence_number: int) -> LogEntry | None:
+        """Return a command if it is still cached."""
+        position = sequence_number - self._kept[0].sequence_number if self._kept else -1
+        return self._kept[position] if 0 <= position < len(self._kept) else None
+
     def follows(self, name: str, position: int) -> None:
         """A node says which command is its last."""
         self.positions[name] = position

@@ -34,7 +34,7 @@ from typing_extensions import override
 
 from rucket.cluster.catching_up import HOW_TO_FILL, CatchingUp, CatchingUpUser
 from rucket.cluster.clock_comparison import ASK_EVERY_S, ClusterClock
-from rucket.cluster.committed_commands import CommittedCommands
+from rucket.cluster.committed_commands import CommittedCommands, tip_of
 from rucket.cluster.consensus.engine import Timing
 from rucket.cluster.consensus.entries import encode_batch
 from rucket.cluster.consensus.journal import Anchor, Journal
@@ -55,6 +55,7 @@ from rucket.cluster.consensus.messages import (
     Pledge,
     Position,
 )
+from rucket.cluster.divergence import Divergence, DivergencePorts
 from rucket.cluster.electorate import Electorate
 from rucket.cluster.founding import choose_founder
 from rucket.cluster.full_disk import once_there_is_room
@@ -180,14 +181,15 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         self._name = node
         others = sorted(self._nodes.keys() - {node})
         self._links = Links(ports.transport, others, ports.tasks, ports.clock, self)
-        self._own = Proposals(ports.random.token_bytes(8))
+        session = ports.random.token_bytes(8)
+        self._own = Proposals(session)
         self._taken = AcceptedProposals()
         self._time = ClusterClock(node, ports.clock)
         self._compared_s = 0.0
         self._barriers = ReadBarriers(ports.tasks, ports.random.token_bytes(4))
         self._lease = LeaseHolder(ports.clock, lease)
         self._events: list[Callable[[], None]] = []
-        self._reachable: set[str] = set()
+        self._reachable: set[str] = set()  # connected, and not excluded for their history
         self._greetings: dict[str, Greeting] = {}
         self._greeted_s = 0.0
         self._wakeup: Promise[None] | None = None
@@ -203,6 +205,19 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         self._learners = Learners()
         self._electorate = Electorate(self._commands, ports.clock, self._timing)
         self._asked: tuple[float, int] = (0.0, 0)  # when anybody was asked last, and how often
+        self._announced: tuple[int, frozenset[str]] = (0, frozenset())  # see `_next_batch`
+        self._divergence = Divergence(
+            session,
+            DivergencePorts(
+                self._commands,
+                ports.disk,
+                ports.places.log,
+                ports.tasks,
+                lambda: self._journal,
+                self._learners.recent,
+                lambda node: self._links.greet([node]),
+            ),
+        )
 
     def set_nodes(self, nodes: Iterable[ClusterNode]) -> None:
         """Takes note of all nodes that belong to the cluster now. Once it runs."""
@@ -373,6 +388,8 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
             for node in sorted(self._nodes)
         ]
         trouble = self._trouble or self._catching_up.trouble
+        if not leader:
+            trouble = self._divergence.trouble or trouble
         term = self._journal.term
         return ClusterView(self._node, leader, term, self.is_ready, tuple(views), trouble)
 
@@ -418,7 +435,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
             self._reachable,
             self._voters,
             self._nodes.keys(),
-            self._trouble or self._catching_up.trouble,
+            self._divergence.trouble or self._trouble or self._catching_up.trouble,
             is_founded=self._member is not None,
         )
 
@@ -438,6 +455,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
             has_lost,
             self._clock.wall_ms(),
             keeps_leases=True,
+            history=self._divergence.describe(leads=self.leads),
         )
         return journal.term, greeting
 
@@ -445,15 +463,20 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
     def greeted(self, greeting: Greeting, asked_s: float | None = None) -> None:
         self._refuse_too_much()
         known = dict(greeting.journals).get(self._name, 0)
-        if known > self._stored.record_number:
-            self._known_record = known, node_of(greeting.name)
+        claimed = known if known > self._stored.record_number else 0
+        self._divergence.observe(greeting, claimed)
+        claimed = claimed or self._divergence.claimed_record(greeting.name)
+        is_trusted = self._divergence.is_trusted(greeting.name, self._leader)
+        if claimed and is_trusted:
+            self._known_record = claimed, node_of(greeting.name)
             self._wake()
             raise ConnectionLostError("this node is an earlier state of itself")
         node = node_of(greeting.name)
         self._greetings[node] = greeting
         if asked_s is not None and greeting.wall_ms:
             self._time.answered(node, greeting.wall_ms, asked_s)
-        for name, record_number in ((greeting.name, greeting.record_number), *greeting.journals):
+        journals = greeting.journals if is_trusted else ()
+        for name, record_number in ((greeting.name, greeting.record_number), *journals):
             self._hear_of(name, record_number)
         self._wake()
 
@@ -468,6 +491,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
 
     @override
     def link_down(self, name: str) -> None:
+        self._divergence.link_lost(name)
         self._happens(lambda: self._disconnected(name))
 
     @override
@@ -501,6 +525,8 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         self._wake()
 
     def _connected(self, name: str) -> None:
+        if name in self._divergence.excluded:
+            return
         self._reachable.add(name)
         self._electorate.found(name)
         self._own.connection_lost(name)  # what went by the one before may not have arrived
@@ -519,7 +545,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
 
     def _receive(self, name: str, term: int, message: Message) -> None:
         member = self._member
-        if member is None:
+        if member is None or name in self._divergence.excluded:
             return
         if isinstance(message, Pledge):
             self._hear_of(name, message.record_number)
@@ -565,6 +591,8 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
 
     @override
     def send(self, name: str, message: Message) -> None:
+        if name in self._divergence.excluded:
+            return
         if isinstance(message, Pledge):
             message = replace(message, record_number=self._stored.record_number)
         self._links.send(name, self._journal.term, message)
@@ -581,8 +609,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         self._wakeup.set_result(None)
 
     async def _step(self) -> None:
-        if self._known_record[0]:
-            await self._stored.end_as_earlier_state(self._node, *self._known_record)
+        await self._act_on_histories()
         events, self._events = self._events, []
         for event in events:
             event()
@@ -621,17 +648,34 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
             self._led_s, self._has_met_leader = self._clock.monotonic_s(), True
         elif self._is_leaderless():
             self._barriers.fail(self._majority_lost())
-            self._ask_anybody()
+            self._ask_anybody(member)
         if member.is_leader:
             self._learner.anchor = None
             self._pass_on_memory()
         self._compare_clocks(member)
         if member.is_leader and member.is_settled:
+            self._divergence.reject_diverged(member)
             self._tell_learners(member)
             self._electorate.adjust(
                 member, self._reachable, self._learners.positions, self._greetings, self._nodes
             )
         await self._stored.let_go(member.applied, self._commands.log.synced_sequence_number)
+
+    async def _act_on_histories(self) -> None:
+        """Disconnect the peers that have a different history.
+
+        Raises:
+            EarlierStateError: this node was restored from a snapshot, and restarts without a vote.
+            DivergedHistoryError: the majority has a different history.
+        """
+        if self._known_record[0]:
+            await self._stored.end_as_earlier_state(self._node, *self._known_record)
+        if not self._divergence.excluded:
+            return
+        for name in sorted(self._reachable & self._divergence.excluded):
+            self._disconnected(name)
+        if self._is_leaderless():
+            self._divergence.stop_if_rejected()
 
     def _give_up_late(self) -> None:
         late = self._own.give_up(self._clock.monotonic_s())
@@ -641,13 +685,22 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
             self._refuse(late, CommitUnknownError(reason))
 
     def _next_batch(self, member: Member) -> bytes | None:
-        if not (self._taken and member.is_leader):
+        """Return the leader's next entry, if there is one.
+
+        A batch, which may be empty, follows each election and each change of the voters. It gives
+        the term a fingerprint, and makes every voter store that the change is committed.
+        """
+        if not member.is_leader:
             return None
-        payloads = self._taken.next_batch(
-            self._journal.term, _BATCH_COUNT_MAX, _BATCH_SIZE_BYTES_MAX
+        term = self._journal.term
+        payloads = (
+            self._taken.next_batch(term, _BATCH_COUNT_MAX, _BATCH_SIZE_BYTES_MAX)
+            if self._taken
+            else []
         )
-        if not payloads:
+        if not payloads and self._announced == (term, member.members):
             return None
+        self._announced = term, member.members
         if self._taken:
             self._wake()
         return encode_batch(self._time.wall_ms() << LOGICAL_BITS, payloads)
@@ -661,7 +714,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         await once_there_is_room(self._tasks, lambda: self._commands.log.take_over(entries))
         if not are_in_journal:
             await self._commands.log.sync()
-        self._commands.last_hlc = entries[-1].hlc
+        self._commands.tip = tip_of(entries[-1])
         self._learners.committed(entries)
         assert self._apply is not None, "it runs"
         pause = self._apply(entries)
@@ -710,6 +763,8 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         self, member: Member, name: str, number: int, index: int | None, *, wants_lease: bool
     ) -> None:
         """Answers another node's question."""
+        if not self._divergence.may_read(name):
+            index = None
         may_have_lease = bool(index) and wants_lease and self._all_keep_leases()
         has_lease = may_have_lease and member.grant_lease(name)
         self.send(name, Position(number, index or 0, has_lease))
@@ -844,9 +899,12 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         if name in self._reachable:
             self._catching_up.ask(name)
 
-    def _ask_anybody(self) -> None:
+    def _ask_anybody(self, member: Member) -> None:
         """Asks those that have more commands, one after the other, for what this node lacks: the
         one that leads may have come to the cluster since, and this node learns of it by them.
+
+        A node with a pending change of the voters also asks voters that are level with it. They
+        may know that the change is committed, and the election may need the new voter.
         """
         now_s, (asked_s, count) = self._clock.monotonic_s(), self._asked
         if now_s - asked_s < _ASK_ANYBODY_S:
@@ -855,6 +913,12 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         greetings = [self._greetings.get(node_of(name)) for name in sorted(self._reachable)]
         last = self._commands.last
         ahead = [each.name for each in greetings if each and each.sequence_number > last]
+        if member.has_pending_change:
+            ahead += [
+                each.name
+                for each in greetings
+                if each and each.sequence_number == last and each.name in each.members
+            ]
         if ahead:
             self._fetch(ahead[count % len(ahead)])
 

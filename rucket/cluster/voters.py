@@ -2,9 +2,12 @@
 
 A learner follows all the same, and takes the place of a voter that leaves, is lost or comes back
 without what it had promised. The leader makes one change after the other (Ongaro's thesis, 2014,
-§4.1), and takes no node in that would first have to catch up (§4.2.1). A new voter is added before
-the one that it replaces is removed, and none is removed without whom the leader would have no
-majority in reach: another voter may be away at that time.
+§4.1), and takes no node in that would first have to catch up (§4.2.1). No voter is removed if
+the leader would then have no reachable majority.
+
+The order of a replacement depends on the old voter. A working voter is removed after its
+replacement is added, because its vote still helps. A lost voter is removed first. Otherwise it
+would raise the quorum from two to three, and one more failure would stop the cluster.
 
 Voters are spread over failure domains as evenly as can be: where there are three zones, one that is
 lost takes no majority with it.
@@ -99,13 +102,7 @@ def next_change(seen: VotersSeen) -> tuple[str, str] | None:
             return None
         if fit_count == count:
             return _exchange(seen, others, ready)
-        voting = {node_of(name) for name in seen.voters}
-        stay = set(seen.voters) - set(unfit)
-
-        def merit(name: str) -> tuple[bool, list[int], str]:
-            return node_of(name) not in voting, _crowding({*stay, name}, seen.nodes), name
-
-        return ADD, min(ready, key=merit)
+        return _promote(seen, unfit, ready)
     if not is_own_fit and not unfit:
         return HAND_OVER, seen.own  # no voter removes itself
     # Of those that are fit, one that is away goes first, then one with others beside it, then the
@@ -118,10 +115,45 @@ def next_change(seen: VotersSeen) -> tuple[str, str] | None:
         ),
     )
     for name in (*unfit, *(fit if fit_count > count else ())):
-        left = set(seen.voters) - {name}
-        if len(left.intersection(seen.in_reach)) * 2 > len(left):
+        if _can_do_without(seen, name):
             return REMOVE, name
     return None
+
+
+def _promote(
+    seen: VotersSeen, unfit: Sequence[str], ready: Sequence[str]
+) -> tuple[str, str] | None:
+    """Return the next step towards adding one of the `ready` learners."""
+    lost = _lost_voters(seen, unfit)
+    for name in lost:
+        if _can_do_without(seen, name):
+            return REMOVE, name
+    if any(name not in seen.in_reach for name in lost):
+        return None  # The other voters have yet to respond.
+    voting = {node_of(name) for name in seen.voters}
+    stay = set(seen.voters) - set(unfit)
+
+    def merit(name: str) -> tuple[bool, list[int], str]:
+        return node_of(name) not in voting, _crowding({*stay, name}, seen.nodes), name
+
+    return ADD, min(ready, key=merit)
+
+
+def _can_do_without(seen: VotersSeen, name: str) -> bool:
+    """Return whether a majority of the other voters is reachable."""
+    left = set(seen.voters) - {name}
+    return len(left.intersection(seen.in_reach)) * 2 > len(left)
+
+
+def _lost_voters(seen: VotersSeen, unfit: Sequence[str]) -> list[str]:
+    """Return the voters that are not expected to vote again. Two voters always remain."""
+
+    def is_lost(name: str) -> bool:
+        node = seen.nodes.get(node_of(name))
+        is_replaced = seen.names.get(node_of(name), name) != name
+        return node is None or node.state is NodeState.GONE or is_replaced or name in seen.silent
+
+    return [] if len(seen.voters) < min(VOTER_COUNTS) else list(filter(is_lost, unfit))
 
 
 def _exchange(
@@ -136,6 +168,19 @@ def _exchange(
     ]
     crowding, successor = min(exchanges, default=([], ""))
     return (ADD, successor) if successor and crowding < _crowding(voters, seen.nodes) else None
+
+
+def _how_to_regain_quorum(voters: AbstractSet[str], here: AbstractSet[str]) -> str:
+    absent, running = set(map(node_of, voters - here)), set(map(node_of, here))
+    advice = ""
+    if emptied := sorted((absent & running) - set(map(node_of, voters & here))):
+        advice += (
+            f". {' and '.join(emptied)} came back without the Raft log and cannot vote until a "
+            "leader has promoted the node again"
+        )
+    if down := sorted(absent - running):
+        return f"{advice}. Start {' or '.join(down)} with its data, or check the network"
+    return f"{advice}. See “When a majority is lost for good” in cluster.md"
 
 
 def majority_lost(
@@ -161,11 +206,8 @@ def majority_lost(
     needed = f"{len(voters) // 2 + 1} needed"
     if count > len(voters) // 2:
         needed = "and haven't agreed on one yet"
-    elif anew := sorted(set(map(node_of, voters - here)) & set(map(node_of, here))):
-        needed += (
-            f"; {' and '.join(anew)} came back, but lost what it had confirmed, and can be filled "
-            "only when the other nodes run with their data"
-        )
+    elif is_founded:
+        needed += _how_to_regain_quorum(voters, here)
     if not is_founded:
         missing = ", ".join(sorted(nodes - set(map(node_of, here)))) or node_of(own)
         needed = f"and a cluster begins with all of them: see the logs of {missing}"

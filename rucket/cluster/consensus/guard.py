@@ -192,6 +192,7 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
             message["prevLogTerm"],
             self._attempts.get(name, 0),
             tuple(message["entries"]),
+            previous_fingerprint=self._journal.fingerprint_at(message["prevLogIdx"]),
         )
 
     def _answer_message(self, message: dict[str, Any]) -> Appended:
@@ -215,7 +216,13 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         sent.messages.append((index, size_bytes))
         sent.size_bytes += size_bytes
         if sent.size_bytes > UNACKNOWLEDGED_BYTES_MAX:
-            question = replace(request, previous_index=index, previous_term=term, entries=())
+            question = replace(
+                request,
+                previous_index=index,
+                previous_term=term,
+                entries=(),
+                previous_fingerprint=self._journal.fingerprint_at(index),
+            )
             self._hold(name, question, is_behind=False)
 
     def _acknowledge(self, name: str, message: Appended) -> None:
@@ -280,10 +287,36 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         if message.term < self._journal.term:
             self.late.append((name, HigherTerm()))
             return
+        if self._contradicts_committed(message):
+            return  # The sender is deposed, or has another history, which a handshake reveals.
         self._contact_s = self._member.clock_s()
         self.postpone()
         self._attempt, self.last_leader = message.attempt, name
         self._onMessageReceived(Peer(name), self._merged(message))
+
+    def _contradicts_committed(self, message: AppendEntries) -> bool:
+        """Return whether the sender's log differs from an entry that is committed here."""
+        journal, previous = self._journal, message.previous_index
+        if not journal.is_founded or previous > journal.commit_index:
+            return False
+        if previous < journal.first_index:
+            if message.previous_term > journal.entries[0].term:
+                return True
+        elif not self._has_previous(message):
+            return True
+        return any(
+            journal.first_index < entry[1] <= journal.commit_index and not self._has_entry(entry)
+            for entry in message.entries
+        )
+
+    def _has_previous(self, message: AppendEntries) -> bool:
+        journal, previous = self._journal, message.previous_index
+        is_same_term = journal.term_at(previous) == message.previous_term
+        return is_same_term and not journal.contradicts(previous, message.previous_fingerprint)
+
+    def _has_entry(self, entry: tuple[bytes, int, int]) -> bool:
+        """Compare the content too, because a restored voter can give a term two leaders."""
+        return self._journal.slice(entry[1], entry[1]) == [entry]
 
     def _merged(self, message: AppendEntries) -> dict[str, Any]:
         journal, entries = self._journal, message.entries
@@ -295,11 +328,11 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
             previous = min(last, journal.first_index)
             if previous < journal.first_index:
                 previous = last = journal.first_index
-        elif journal.term_at(previous) != previous_term:
-            is_there = False  # pysyncobj refuses it
+        elif not self._has_previous(message):
+            is_there, previous_term = False, -1  # pysyncobj refuses it
         if is_there:
             known = 0
-            while known < len(entries) and journal.term_at(entries[known][1]) == entries[known][2]:
+            while known < len(entries) and self._has_entry(entries[known]):
                 known += 1
             previous, entries = previous + known, entries[known:]
             self._acknowledged = last

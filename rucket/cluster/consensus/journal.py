@@ -11,11 +11,12 @@ Now and then a *mark* says all that the records before it have come to, so that 
 
 from __future__ import annotations
 
+import zlib
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from rucket.cluster.consensus.entries import CHANGE, NO_OP, command_count, members_after
+from rucket.cluster.consensus.entries import BATCH, CHANGE, NO_OP, command_count, members_after
 from rucket.model.errors import CorruptionError, UnknownFormatError
 
 if TYPE_CHECKING:
@@ -25,6 +26,9 @@ if TYPE_CHECKING:
 
 MARK_INTERVAL_BYTES: Final = 8 * 1024 * 1024
 _KIND_MAX: Final = 10
+_FINGERPRINT_BYTES: Final = 64
+"""The start of a batch has the leader's timestamp and the random id of the first command."""
+_FINGERPRINT_DISTANCE_MAX: Final = 8
 
 
 class Entry(NamedTuple):
@@ -203,6 +207,25 @@ class Journal:
         """That of an entry; None if it isn't there (any more)."""
         position = index - self.first_index
         return self.entries[position].term if 0 <= position < len(self.entries) else None
+
+    def fingerprint_at(self, index: int) -> int:
+        """Return a checksum of the newest batch up to an entry, or 0 if there is none nearby.
+
+        It distinguishes entries with the same index and term. Those exist only if a voter has
+        forgotten its vote, so that a term has had two leaders.
+        """
+        position = index - self.first_index
+        if position >= len(self.entries):
+            return 0
+        for earlier in range(position, max(0, position - _FINGERPRINT_DISTANCE_MAX), -1):
+            command = self.entries[earlier].command
+            if command[:1] == BATCH:
+                return zlib.crc32(command[:_FINGERPRINT_BYTES])
+        return 0
+
+    def contradicts(self, index: int, fingerprint: int) -> bool:
+        """Return whether both fingerprints at an entry are known and differ."""
+        return bool(fingerprint) and self.fingerprint_at(index) not in (0, fingerprint)
 
     def slice(self, first: int, last: int) -> list[Entry]:
         """Entries `first` to `last`."""

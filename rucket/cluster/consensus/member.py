@@ -228,8 +228,13 @@ class Member:
         return True
 
     def _can_change(self) -> bool:
+        return self.is_settled and not self.has_pending_change
+
+    @property
+    def has_pending_change(self) -> bool:
+        """Whether the Raft log has a change of the voters that is not applied yet."""
         unapplied = self.journal.slice(self.applied + 1, self.journal.last_index)
-        return self.is_settled and not any(is_change(entry.command) for entry in unapplied)
+        return any(is_change(entry.command) for entry in unapplied)
 
     def transfer(self, names: AbstractSet[str] | None = None) -> None:
         """Has the node that is furthest lead instead, or that of these, if this one leads."""

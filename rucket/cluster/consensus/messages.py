@@ -31,6 +31,7 @@ class AppendEntries(_Message, frozen=True, tag=1):
     Attributes:
         attempt: goes up each time that the leader begins anew further back.
         record_number: as that of a greeting.
+        previous_fingerprint: `Journal.fingerprint_at` the previous entry, or 0 if it is unknown.
     """
 
     term: int
@@ -40,6 +41,7 @@ class AppendEntries(_Message, frozen=True, tag=1):
     attempt: int
     entries: tuple[tuple[bytes, int, int], ...]
     record_number: int = 0
+    previous_fingerprint: int = 0
 
 
 class Appended(_Message, frozen=True, tag=2):
@@ -210,6 +212,39 @@ class CheckpointPiece(_Message, frozen=True, tag=19):
     data: bytes
 
 
+class Tip(msgspec.Struct, frozen=True, array_like=True):
+    """Identifies a committed command. An HLC timestamp or checksum of 0 is unknown."""
+
+    sequence_number: int
+    hlc: int
+    checksum: int
+
+
+class History(msgspec.Struct, frozen=True, array_like=True):
+    """How far a node has committed, and how it compares with its peers
+    (`rucket.cluster.divergence`).
+
+    Attributes:
+        session: identifies the sender's process.
+        tip: the sender's last committed command.
+        index, term: the last committed entry of its Raft log. The index is 0 on a learner.
+        command_count, fingerprint: the last sequence number and the fingerprint at that entry.
+        checked: the sessions of the peers in which the sender has found no conflict.
+        conflicts: the sessions of the peers in which it has found one.
+        rejected: the sessions of the peers that must stop. Only a confirmed leader lists any.
+    """
+
+    session: bytes
+    tip: Tip
+    index: int
+    term: int
+    command_count: int
+    fingerprint: int
+    checked: tuple[bytes, ...] = ()
+    conflicts: tuple[bytes, ...] = ()
+    rejected: tuple[bytes, ...] = ()
+
+
 class Greeting(_Message, frozen=True, tag=17):
     """The first message over a connection: the sender, and how far it has come.
 
@@ -222,6 +257,7 @@ class Greeting(_Message, frozen=True, tag=17):
         had_data: whether it has lost what it had of its cluster.
         wall_ms: what its clock shows; 0 if it isn't said.
         keeps_leases: whether it keeps the promises that read leases need.
+        history: None if the sender runs a release that does not compare histories.
     """
 
     name: str
@@ -232,6 +268,7 @@ class Greeting(_Message, frozen=True, tag=17):
     had_data: bool = False
     wall_ms: int = 0
     keeps_leases: bool = False
+    history: History | None = None
 
 
 class Leads(_Message, frozen=True, tag=20):

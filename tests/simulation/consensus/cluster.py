@@ -38,7 +38,7 @@ from rucket.cluster.seeding import SeedPlaces, begin_with_seed
 from rucket.daemon import cluster_nodes
 from rucket.daemon.cluster_nodes import describe_itself, follow_nodes
 from rucket.daemon.cluster_settings import ClusterSettings
-from rucket.model.errors import LogFailedError, OperatingError, StorageFullError
+from rucket.model.errors import DataDirectoryError, LogFailedError, OperatingError, StorageFullError
 from rucket.model.records import Content, ObjectMetadata
 from rucket.ports.index import Table
 from rucket.ports.transport import ConnectionLostError
@@ -223,6 +223,9 @@ class Node:
     Attributes:
         peers: the nodes that its configuration names.
         known: those that its process talks to.
+        may_diverge: whether the scenario has given this node a different history. Any other node
+            that stops because of its history fails the run.
+        refusal: the error with which the node stopped because of its history.
     """
 
     def __init__(self, cluster: Cluster, name: str, peers: Collection[str]) -> None:
@@ -230,6 +233,8 @@ class Node:
         self.peers = self.known = peers
         self._away_s = 0.0
         self._is_retired = False
+        self.may_diverge = False
+        self.refusal: DataDirectoryError | None = None
         self.machine = self._new_machine()
         self.process: Process | None = None
         self.log: ReplicatedLog | None = None
@@ -288,6 +293,10 @@ class Node:
         except (LogFailedError, BeginsAgainError, StorageFullError):
             process.kill()
         except Exception as error:  # noqa: BLE001 -- whatever it is, it isn't to be
+            if self.may_diverge and isinstance(error, DataDirectoryError):
+                self.refusal = error
+                self.retire()
+                return
             self.cluster.failure = self.cluster.failure or error
 
     async def _run(self, process: Process) -> None:
@@ -465,7 +474,8 @@ class Cluster:
 
     def watch(self, node: Node, log: ReplicatedLog) -> None:
         """Has all that a node applies compared with what others have."""
-        self._agreement.watch(node.name, log)
+        if not node.may_diverge:
+            self._agreement.watch(node.name, log)
 
     def look_at_leaders(self) -> None:
         """Compares who believes to lead in which term, and sees whether all nodes are well."""
@@ -575,7 +585,11 @@ class Cluster:
         if is_cut_off or any(log is None or not log.is_ready for log in others):
             return False
         logs = [each.log for each in self.nodes.values() if each.log is not None]
-        return any(log.leads and log._voters <= {each._name for each in logs} for log in logs)
+        names = {log._name for log in logs}
+        # A cluster has two voters for a moment while it replaces the third.
+        if any(len(log._voters) < 3 for log in logs):
+            return False
+        return any(log.leads and log._voters <= names for log in logs)
 
     def part(self, node: Node) -> None:
         """Has a node reach no other one, nor be reached."""

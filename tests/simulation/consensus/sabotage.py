@@ -6,11 +6,12 @@ import dataclasses
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Any
 
-from rucket.cluster import electorate
+from rucket.cluster import electorate, voters
 from rucket.cluster.consensus.guard import Guard
 from rucket.cluster.consensus.journal import Anchor, Journal
 from rucket.cluster.consensus.leases import Leases
 from rucket.cluster.consensus.member import Member
+from rucket.cluster.divergence import Divergence
 from rucket.cluster.replicated_log import ReplicatedLog
 from rucket.cluster.voters import VotersSeen, next_change
 from rucket.daemon import cluster_nodes
@@ -102,5 +103,7 @@ PLANTED_BUGS = {
 
 FORGETS_VOTES = Sabotage(patch=_forget_votes)
 IGNORES_REACH = Sabotage(patch=lambda: replaced(electorate, "next_change", _change_whoever_is_away))
+ADDS_FIRST = Sabotage(patch=lambda: replaced(voters, "_lost_voters", lambda *_: []))
+COMPARES_NO_HISTORIES = Sabotage(patch=lambda: replaced(Divergence, "observe", lambda *_: None))
 LEADS_ON = Sabotage(patch=lambda: replaced(Member, "step_down_if_removed", lambda _: None))
 """Found by few seeds, and by the scenario that is made for each."""

@@ -8,7 +8,7 @@ from collections import Counter
 import pytest
 
 from rucket.cluster.links import node_of
-from rucket.cluster.voters import VotersSeen, next_change
+from rucket.cluster.voters import VotersSeen, majority_lost, next_change
 from rucket.model.records import ClusterNode, NodeState
 
 
@@ -90,6 +90,34 @@ def test_a_new_voter_is_added_before_the_one_that_it_replaces_is_removed() -> No
     """Another one may go away at that time."""
     seen = _seen("a/1 b/1 c/1", "d/1", leaving="b")
     assert next_change(seen) == ("add", "d/1")
+
+
+@pytest.mark.parametrize(
+    "seen",
+    [
+        _seen("a/1 b/1 c/1", "c/2", away="c/1"),
+        _seen("a/1 b/1 c/1", "d/1", silent="c/1"),
+        _seen("a/1 b/1 c/1", "d/1", away="c/1", gone="c"),
+    ],
+    ids=["lost its disk", "unresponsive for long", "removed by force"],
+)
+def test_a_lost_voter_is_removed_before_its_replacement_is_added(seen: VotersSeen) -> None:
+    """Otherwise the quorum would be three, with three voters alive."""
+    assert next_change(seen) == ("rem", "c/1")
+
+
+def test_a_single_voter_is_never_left() -> None:
+    """One disk must not hold the only replica of a committed entry."""
+    assert next_change(_seen("a/1 b/1", "d/1", silent="b/1")) == ("add", "d/1")
+
+
+def test_a_replacement_that_already_votes_is_not_blamed() -> None:
+    """An earlier release adds the replacement first, and its leader may die at that point."""
+    voters = {"a/1", "b/1", "c/1", "c/2"}
+
+    error = majority_lost("b/1", ["c/2"], voters, {"a", "b", "c"}, "", is_founded=True)
+
+    assert "2 of 4 voters can be reached, 3 needed. Start a with its data" in str(error)
 
 
 def test_a_voter_in_reach_stays_while_its_vote_is_needed() -> None:

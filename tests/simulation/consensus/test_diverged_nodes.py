@@ -1,0 +1,221 @@
+"""A voter is restored from a snapshot while every node that could notice is down.
+
+The remaining majority then writes a second history. The nodes with the first history must stop
+when they return, with their data intact, and the majority must keep serving.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+import pytest
+
+from rucket.model.errors import OperatingError
+from rucket.state.rows import find_object
+from tests.simulation.consensus import sabotage
+from tests.simulation.consensus.cluster import BUCKET_ID, run_scenario
+from tests.simulation.consensus.test_restored_nodes import _restore, _snapshot, _write_all
+from tests.simulation.consensus.test_scenarios import _begin, _until, _value, _voters
+from tests.simulation.log_agreement import DivergedError, LogAgreement
+
+if TYPE_CHECKING:
+    from tests.simulation.consensus.cluster import Cluster, Node, Sabotage
+    from tests.simulator.process import SimulatedTasks
+
+LOST_COUNT = 10
+_AWAY_S = 1e6
+
+
+@dataclass(frozen=True)
+class Fork:
+    """How the two histories differ.
+
+    Attributes:
+        later_count: how many writes the majority makes. The first history has `LOST_COUNT`.
+        is_term_reused: whether both histories have a leader in the same term.
+        extra_terms: how many more elections the first history has.
+        is_restarted: whether the diverged nodes were down, or only cut off.
+        is_clock_ahead: whether a clock error made both histories use the same timestamps.
+        node_count: with four nodes, a learner diverges too.
+        is_learner_alone: whether only that learner returns.
+    """
+
+    later_count: int
+    is_term_reused: bool = True
+    extra_terms: int = 0
+    is_restarted: bool = True
+    is_clock_ahead: bool = False
+    node_count: int = 3
+    is_learner_alone: bool = False
+
+
+FORKS = {
+    "behind": Fork(30),
+    "level": Fork(LOST_COUNT),
+    "ahead": Fork(3),
+    "no later write": Fork(0),
+    "older term": Fork(3, is_term_reused=False),
+    "newer term, behind": Fork(30, extra_terms=3),
+    "newer term, ahead": Fork(3, extra_terms=3),
+    "cut off": Fork(30, is_restarted=False),
+    "same timestamps": Fork(LOST_COUNT, is_clock_ahead=True),
+    "voter and learner": Fork(3, node_count=4),
+    "learner behind": Fork(30, node_count=4, is_learner_alone=True),
+    "learner level": Fork(LOST_COUNT, is_clock_ahead=True, node_count=4, is_learner_alone=True),
+    "learner ahead": Fork(0, node_count=4, is_learner_alone=True),
+    "learner cut off": Fork(0, is_restarted=False, node_count=4, is_learner_alone=True),
+}
+
+
+def _leader(nodes: list[Node]) -> Node | None:
+    return next((node for node in nodes if node.log is not None and node.log.leads), None)
+
+
+async def _elect_again(tasks: SimulatedTasks, nodes: list[Node]) -> None:
+    leader = _leader(nodes)
+    term = leader.log._journal.term
+    leader.process.kill()
+    await _until(tasks, lambda: (new := _leader(nodes)) and new.log._journal.term > term)
+    await _until(tasks, lambda: all(node.log and node.log.is_ready for node in nodes))
+
+
+async def _fork(
+    cluster: Cluster, tasks: SimulatedTasks, fork: Fork
+) -> tuple[list[Node], list[Node]]:
+    """Create two histories. Return the majority, and the cut-off nodes with the first history."""
+    await _begin(cluster, tasks)
+    nodes = list(cluster.nodes.values())
+    first = _leader(nodes)
+    majority = absent, restored = _voters(cluster, first)
+    diverged = [node for node in nodes if node not in majority]
+    if fork.is_clock_ahead:
+        for node in nodes:
+            node.machine.clock.leap(3_600_000)
+    await _write_all(tasks, first, range(1, 4))
+    if fork.is_clock_ahead:
+        for node in nodes:
+            node.machine.clock.leap(-3_600_000)
+    await tasks.sleep(0.5)
+    cluster.part(absent)
+    snapshot = _snapshot(restored)
+    for _ in range(fork.is_term_reused + fork.extra_terms):
+        await _elect_again(tasks, [first, restored])
+    await _write_all(tasks, first, range(101, 101 + LOST_COUNT))
+    await _until(tasks, lambda: all(_value(node, "x") == "110" for node in diverged))
+    await tasks.sleep(5.5)  # The nodes save what they know about the restored voter's Raft log.
+
+    cluster.blocked.clear()
+    for node in diverged:
+        cluster.part(node)
+        if fork.is_restarted:
+            node.go_away(_AWAY_S)
+    cluster._agreement = LogAgreement()
+    _restore(restored, snapshot)
+    absent.process.kill()
+    await _until(tasks, lambda: all(node.log and node.log.is_ready for node in majority))
+    await _write_all(tasks, absent, range(201, 201 + fork.later_count))
+    await tasks.sleep(0.5)
+    return majority, diverged
+
+
+async def _expect_no_service(tasks: SimulatedTasks, node: Node) -> None:
+    """Reads and orphan removal need a read barrier, and garbage collection needs leadership."""
+    while node.refusal is None:
+        if node.log is None:
+            await tasks.sleep(0.01)
+            continue
+        if node.log.leads:
+            raise DivergedError(f"{node.name} leads with a different history")
+        try:
+            await tasks.within(0.05, node.store.read_barrier())
+        except (OperatingError, TimeoutError):
+            await tasks.sleep(0.01)
+        else:
+            raise DivergedError(f"{node.name} serves a different history")
+
+
+def _run(fork: Fork, seed: int, planted: Sabotage | None = None) -> None:
+    async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
+        majority, diverged = await _fork(cluster, tasks, fork)
+        if fork.is_learner_alone:
+            diverged = [node for node in diverged if node.name not in majority[0].log.members]
+        processes = [node.process for node in majority]
+        term = majority[0].log._journal.term
+        for node in diverged:
+            node.may_diverge = True
+            node.start_unless_running()
+        returning = {node.name for node in (*majority, *diverged)}
+        cluster.blocked -= {pair for pair in cluster.blocked if returning.issuperset(pair)}
+
+        for node in diverged:
+            try:
+                await tasks.within(20.0, _expect_no_service(tasks, node))
+            except TimeoutError:
+                raise DivergedError(f"{node.name} keeps running: {cluster.failure!r}") from None
+
+        await _write_all(tasks, majority[0], range(301, 303))
+        assert cluster.failure is None
+        assert [node.process for node in majority] == processes
+        assert majority[0].log._journal.term == term
+        for node in diverged:
+            assert "rucket cluster recover" in str(node.refusal)
+            process = node.machine.start("inspection")
+            with node.machine.index_file.open(process).snapshot() as snapshot:
+                assert find_object(snapshot, BUCKET_ID, "x").etag == "110"
+
+    run_scenario(seed, scenario, planted, node_count=fork.node_count)
+
+
+@pytest.mark.parametrize("fork", FORKS.values(), ids=FORKS.keys())
+def test_a_diverged_node_stops_and_the_majority_continues(fork: Fork) -> None:
+    """The diverged node never serves, never leads, and keeps its data."""
+    _run(fork, seed=0)
+
+
+def test_no_node_stops_until_a_majority_confirms_one_history() -> None:
+    """One node against one node decides nothing, and both report the conflict."""
+
+    async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
+        (healthy, absent), (diverged,) = await _fork(cluster, tasks, Fork(3))
+        absent.go_away(_AWAY_S)
+        diverged.may_diverge = True
+        diverged.start_unless_running()
+        cluster.blocked.clear()
+        await tasks.sleep(15.0)
+
+        for node in (healthy, diverged):
+            assert "different history" in node.log.view().trouble
+
+        absent.start_unless_running()
+        await _until(tasks, lambda: diverged.refusal)
+        await _write_all(tasks, healthy, range(301, 303))
+        assert cluster.failure is None
+
+    run_scenario(0, scenario)
+
+
+def test_a_diverged_node_rejoins_with_an_empty_disk() -> None:
+    """The remedy in the error message works."""
+
+    async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
+        (healthy, _), (diverged,) = await _fork(cluster, tasks, Fork(3))
+        diverged.may_diverge = True
+        diverged.start_unless_running()
+        cluster.blocked.clear()
+        await _until(tasks, lambda: diverged.refusal)
+
+        cluster.add_node(diverged.name)
+
+        new = cluster.nodes[diverged.name]
+        await _until(tasks, lambda: new.log and new.log._name in healthy.log._voters)
+        assert _value(new, "x") == "203"
+
+    run_scenario(0, scenario)
+
+
+@pytest.mark.parametrize("name", ["behind", "learner ahead"])
+def test_skipping_the_comparison_of_histories_is_caught(name: str) -> None:
+    """With the planted bug, the diverged node is not stopped."""
+    with pytest.raises(Exception, match="DivergedError"):
+        _run(FORKS[name], 0, sabotage.COMPARES_NO_HISTORIES)

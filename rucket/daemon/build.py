@@ -11,7 +11,7 @@ from __future__ import annotations
 import hashlib
 import ipaddress
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -40,7 +40,7 @@ from rucket.daemon.member_log import (
     build_member_log,
     shared_sealing_key,
 )
-from rucket.daemon.regions import connect_regions
+from rucket.daemon.regions import build_peers, connect_regions
 from rucket.daemon.request_tracing import TracedCommits
 from rucket.daemon.run_files import (
     JobsOfNodes,
@@ -73,6 +73,7 @@ from rucket.runtime.system import SystemClock, SystemRandom, disk_read_count
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.service.gateway import Gateway, HostNames, ServiceSettings
+from rucket.service.geo.coordination import RegionCoordinator
 from rucket.service.geo.global_writes import GlobalWrites
 from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.own_region import CommitsOfRegion
@@ -552,6 +553,7 @@ def _build_client(
         key_service=settings.storage.encryption.key_service(random),
     )
     distant: dict[str, RegionClient] = {}
+    coordinate: Callable[[Gateway], Commits] | None = None
     if settings.geo.is_on:
         own_region = settings.server.region
         global_writes = None
@@ -561,8 +563,9 @@ def _build_client(
             outgoing = OutgoingChanges(
                 own_region, fresh, blobs, encryption, service_settings.sealing_key
             )
-            others = tuple(distant.values())
-            global_writes = GlobalWrites(looked_at, outgoing, others, tasks, service_settings)
+            peers = build_peers(settings, distant)
+            global_writes = GlobalWrites(looked_at, outgoing, peers, tasks, service_settings)
+            coordinate = partial(RegionCoordinator, outgoing=outgoing, peers=peers)
         own_commits = CommitsOfRegion(own_commits, own_region, global_writes)
     gateway = Gateway(
         index=looked_at,
@@ -597,6 +600,8 @@ def _build_client(
         if cluster is None
         else partial(is_full_alone, DeviceWatch(directory.root), cluster.members),
     )
+    if coordinate is not None:
+        gateway = replace(gateway, commits=coordinate(gateway))
     return GatewayParts(gateway, tasks, commits, index, devices, cluster)
 
 

@@ -21,10 +21,13 @@ from rucket.observe.replication_metrics import RegionMetrics
 from rucket.runtime.system import SystemClock
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.geo.outgoing import OutgoingChanges
+from rucket.service.geo.peers import Peer
 from rucket.service.geo.sending import AT_ONCE
-from rucket.wire.regions import RegionsApp
+from rucket.wire.region_coordination import CoordinatingRegionsApp
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from rucket.daemon.job_resources import JobResources
     from rucket.daemon.request_tracing import RequestTracing
     from rucket.daemon.settings import Settings
@@ -34,6 +37,8 @@ if TYPE_CHECKING:
 
 _SEND_TIMEOUT_S: Final = 60.0
 _IDLE_S: Final = 120.0
+_MESSAGE_THREAD_COUNT: Final = 32
+_REQUEST_THREAD_COUNT: Final = 64
 _PURPOSE: Final = "regions"
 _BURST_S: Final = 0.25
 """Small messages don't wait."""
@@ -72,6 +77,20 @@ def connect_regions(settings: Settings) -> dict[str, RegionClient]:
     }
 
 
+def build_peers(settings: Settings, clients: Mapping[str, RegionClient]) -> list[Peer]:
+    """Give each other region its thread pools. Threads start only when they are needed."""
+    make_pool = settings.tracing.make_tasks
+    return [
+        Peer(
+            client,
+            messages=make_pool(_MESSAGE_THREAD_COUNT),
+            decisions=make_pool(_MESSAGE_THREAD_COUNT),
+            requests=make_pool(_REQUEST_THREAD_COUNT),
+        )
+        for client in clients.values()
+    ]
+
+
 async def serve_regions(
     settings: Settings, gateway: Gateway, s3: Application, tracing: RequestTracing | None
 ) -> HttpServer:
@@ -80,7 +99,7 @@ async def serve_regions(
     Args:
         s3: answers the requests that they hand on.
     """
-    application: Application = RegionsApp(gateway, s3)
+    application: Application = CoordinatingRegionsApp(gateway, s3)
     if tracing is not None:
         application = tracing.trace_nodes(application, "answer region")
     return await serve_nodes(

@@ -10,17 +10,13 @@ from __future__ import annotations
 import ssl
 import threading
 from http import HTTPStatus
-from string import punctuation
 from typing import TYPE_CHECKING, Final, TypeVar
-from urllib.parse import quote
 
 from typing_extensions import override
 
 from rucket.model.errors import RegionRefusesError, RegionUnreachableError
+from rucket.model.key_messages import KeyReply, WriteDecision
 from rucket.model.region_messages import (
-    FORWARDED_HEADER,
-    FORWARDED_SCHEME_HEADER,
-    FORWARDED_TRACE_HEADER,
     MESSAGE_SIZE_BYTES_MAX,
     PATH,
     Answer,
@@ -31,37 +27,27 @@ from rucket.model.region_messages import (
     encode_message,
     encode_piece,
 )
+from rucket.net.forwarded_call import ForwardedCall
 from rucket.net.http_client import FAILURES
 from rucket.observe.traces import TRACE_PARENT
 from rucket.ports.regions import ForwardedAnswer, OtherRegion
 from rucket.ports.spans import begin_span
 
 if TYPE_CHECKING:
-    import http.client
     from collections.abc import Callable, Sequence
 
+    from rucket.model.key_messages import ConditionalWrite, KeyRequest
+    from rucket.model.records import Record
     from rucket.model.region_messages import Batch, UploadRequest
-    from rucket.net.http_client import HttpClient, Loan
+    from rucket.net.http_client import HttpAnswer, HttpClient, Loan
     from rucket.ports.disk import Buffer
-    from rucket.ports.regions import ForwardedRequest
+    from rucket.ports.regions import ForwardedRequest, ForwardedStream
 
 CONNECT_S: Final = 5.0
 ANSWER_S: Final = 60.0
 """Changes have to be made durable before the answer; a large piece takes longer to get there."""
 
-_PIECE_SIZE_BYTES: Final = 512 * 1024
-_OWN: Final = frozenset(
-    {"connection", "content-length", "expect", "keep-alive", "te", "transfer-encoding", "upgrade"}
-)
-"""Headers of a request that are about its connection."""
-
-_OF_CONNECTION: Final = frozenset(
-    {
-        *("connection", "date", "keep-alive", "server", "transfer-encoding"),
-        *("x-amz-bucket-region", "x-amz-id-2", "x-amz-request-id"),
-    }
-)
-"""Headers that every answer of this region gets anyway."""
+_SAFE_METHODS: Final = frozenset({"GET", "HEAD"})
 
 T = TypeVar("T")
 
@@ -109,38 +95,51 @@ class RegionClient(OtherRegion):
         self._ask("PUT", f"/uploads/{name}/{upload_id.hex()}/{number}", encode_piece(data))
 
     @override
+    def read_keys(self, request: KeyRequest) -> KeyReply | None:
+        return self._ask_if_supported("/keys", request, KeyReply)
+
+    @override
+    def commit_write(self, write: ConditionalWrite) -> WriteDecision | None:
+        # A repeated write has the same commit ID, so the region commits it only once.
+        return self._ask_if_supported("/writes", write, WriteDecision)
+
+    @override
     def forward(self, request: ForwardedRequest) -> ForwardedAnswer:
-        headers = {name: value for name, value in request.headers.items() if name not in _OWN}
-        headers |= {
-            FORWARDED_HEADER: request.remote,
-            FORWARDED_SCHEME_HEADER: request.scheme,
-            "content-length": str(len(request.body)),
-        }
+        def read(node: HttpClient) -> ForwardedAnswer:
+            return self._forward_over(node.borrow(ANSWER_S), request, trace)
+
         with begin_span("forward", **{"rucket.region": self._name}) as span:
-            if TRACE_PARENT in span.headers:
-                headers[FORWARDED_TRACE_HEADER] = span.headers[TRACE_PARENT]
-            return self._forward(request, headers)
-
-    def _forward(self, request: ForwardedRequest, headers: dict[str, str]) -> ForwardedAnswer:
-        target = request.raw_path + (b"?" + request.raw_query if request.raw_query else b"")
-
-        def forward(node: HttpClient) -> _Answer:
-            loan = node.borrow(ANSWER_S)
+            trace = span.headers.get(TRACE_PARENT, "")
+            if request.method in _SAFE_METHODS:
+                return self._first_answer(read)
+            # Once a write has been sent it may have been executed, so no other node is tried.
+            loan = self._first_answer(lambda node: node.borrow(ANSWER_S))
             try:
-                with loan.use() as connection:
-                    connection.request(
-                        request.method, quote(target, safe=punctuation), request.body, headers
-                    )
-                    answer = _Answer(loan, connection.getresponse())
-            except BaseException:
-                loan.end()
-                raise
-            if request.method == "HEAD":  # which has no body that anything would read
-                answer.read()
-                answer.close()
-            return answer
+                return self._forward_over(loan, request, trace)
+            except FAILURES as error:
+                self._first = (self._first + 1) % len(self._nodes)
+                message = f"region {self._name} did not respond: {_cause(error)}"
+                raise RegionUnreachableError(message) from error
 
-        return self._first_answer(forward)
+    def _forward_over(self, loan: Loan, request: ForwardedRequest, trace: str) -> ForwardedAnswer:
+        call = ForwardedCall(loan, request, trace, self._throttle)
+        call.send_buffered()
+        return call.receive()
+
+    @override
+    def open_stream(self, request: ForwardedRequest) -> ForwardedStream:
+        def open_at(node: HttpClient) -> ForwardedCall:
+            call = ForwardedCall(node.borrow(ANSWER_S), request, trace, self._throttle)
+            call.await_continue()
+            return call
+
+        with begin_span("forward", **{"rucket.region": self._name}) as span:
+            trace = span.headers.get(TRACE_PARENT, "")
+            return self._first_answer(open_at)
+
+    def _throttle(self, size_bytes: int) -> None:
+        if self._ended.wait(self._wait_s(size_bytes)):
+            raise RegionUnreachableError(f"region {self._name} isn't asked any more")
 
     def _first_answer(self, ask: Callable[[HttpClient], T]) -> T:
         """The answer of the first node that gives one."""
@@ -175,14 +174,24 @@ class RegionClient(OtherRegion):
             ) from error
 
     def _ask(self, method: str, path: str, body: bytes = b"") -> bytes:
+        return self._body_of(self._exchange(method, path, body))
+
+    def _ask_if_supported(self, path: str, message: Record, kind: type[T]) -> T | None:
+        answer = self._exchange("POST", path, encode_message(message))
+        if answer.status == HTTPStatus.NOT_FOUND:
+            return None
+        return self._understood(self._body_of(answer), kind)
+
+    def _exchange(self, method: str, path: str, body: bytes) -> HttpAnswer:
         with begin_span("ask region", **{"rucket.region": self._name}) as span:
-            if self._ended.wait(self._wait_s(len(body))):
-                raise RegionUnreachableError(f"region {self._name} isn't asked any more")
-            answer = self._first_answer(
+            self._throttle(len(body))
+            return self._first_answer(
                 lambda node: node.exchange(
                     method, PATH + path, span.headers, body, MESSAGE_SIZE_BYTES_MAX, ANSWER_S
                 )
             )
+
+    def _body_of(self, answer: HttpAnswer) -> bytes:
         if answer.status == HTTPStatus.OK:
             if not answer.is_whole:
                 raise RegionRefusesError(f"region {self._name} sends too long an answer")
@@ -203,42 +212,6 @@ class RegionClient(OtherRegion):
                 "be the same everywhere, each first key of geo.peer_keys in the others' lists, "
                 "and clocks less than a year apart"
             ) from error
-
-
-class _Answer(ForwardedAnswer):
-    """An answer that is being read."""
-
-    def __init__(self, loan: Loan, response: http.client.HTTPResponse) -> None:
-        self._loan = loan
-        self._response = response
-
-    @property
-    @override
-    def status(self) -> int:
-        return self._response.status
-
-    @property
-    @override
-    def headers(self) -> list[tuple[str, str]]:
-        pairs = self._response.getheaders()
-        return [(name, value) for name, value in pairs if name.lower() not in _OF_CONNECTION]
-
-    @override
-    def read(self) -> bytes:
-        if self._response.isclosed() and not self._response.length:
-            return b""
-        try:
-            with self._loan.use():
-                piece = self._response.read(_PIECE_SIZE_BYTES)
-        except FAILURES as error:
-            raise RegionUnreachableError(f"the answer broke off: {_cause(error)}") from error
-        if not piece and self._response.length:
-            raise RegionUnreachableError("the answer broke off")
-        return piece
-
-    @override
-    def close(self) -> None:
-        self._loan.end(is_free=self._response.isclosed())
 
 
 def _cause(error: BaseException) -> str:

@@ -9,6 +9,7 @@ import msgspec
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from rucket.model.key_messages import ConditionalWrite, KeyReply, KeyRequest, WriteDecision
     from rucket.model.region_messages import (
         Answer,
         Batch,
@@ -24,6 +25,7 @@ class ForwardedRequest(msgspec.Struct, frozen=True):
 
     Attributes:
         remote: the client's address and port.
+        tls_version: the TLS version of the client's connection, or empty without TLS.
     """
 
     method: str
@@ -33,6 +35,7 @@ class ForwardedRequest(msgspec.Struct, frozen=True):
     body: bytes
     remote: str
     scheme: str
+    tls_version: str = ""
 
 
 class ForwardedAnswer(Protocol):
@@ -54,6 +57,27 @@ class ForwardedAnswer(Protocol):
 
     def close(self) -> None:
         """Ends it, read to the end or not."""
+        ...
+
+
+class ForwardedStream(Protocol):
+    """A forwarded request whose headers have been sent and whose body is streamed."""
+
+    @property
+    def wants_body(self) -> bool:
+        """False if the other region has responded early or has closed the connection."""
+        ...
+
+    def write(self, data: Buffer) -> None:
+        """Send the next piece of the body."""
+        ...
+
+    def finish(self) -> ForwardedAnswer:
+        """End the body and wait for the response."""
+        ...
+
+    def abort(self) -> None:
+        """Close the connection. A call that is in progress in another thread fails."""
         ...
 
 
@@ -83,6 +107,18 @@ class OtherRegion(Protocol):
 
     def send_piece(self, name: str, upload_id: bytes, number: int, data: Buffer) -> None:
         """Sends one, which is durable there on return."""
+        ...
+
+    def read_keys(self, request: KeyRequest) -> KeyReply | None:
+        """Read the state of some keys. Return None if the region's release lacks this request."""
+        ...
+
+    def commit_write(self, write: ConditionalWrite) -> WriteDecision | None:
+        """Commit a conditional write. Return None if the region's release lacks this request."""
+        ...
+
+    def open_stream(self, request: ForwardedRequest) -> ForwardedStream:
+        """Forward the headers of a client's request, and wait until the region accepts the body."""
         ...
 
     def close(self) -> None:

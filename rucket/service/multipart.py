@@ -36,6 +36,7 @@ from rucket.model.errors import (
 from rucket.model.hlc import HlcTimestamp
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import Content, Extent, MultipartUpload, Part, PartSummary
+from rucket.model.upload_ids import tag_upload_id
 from rucket.model.version_ids import format_version_id
 from rucket.ports.index import Table
 from rucket.service.commits import committed, committed_or_conflicted, new_commit_id
@@ -154,6 +155,8 @@ async def create_upload(
     """
     time = (gateway.clock.wall_ms() & _TIME_MASK).to_bytes(_TIME_SIZE_BYTES, "big")
     upload_id = time + gateway.random.token_bytes(ID_SIZE_BYTES - _TIME_SIZE_BYTES)
+    if gateway.settings.other_regions:
+        upload_id = tag_upload_id(upload_id, gateway.settings.region)
     algorithm, checksum_type = checksum or ("", "")
     upload = MultipartUpload(
         upload_id=upload_id,

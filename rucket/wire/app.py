@@ -292,12 +292,14 @@ class _S3Application:
         request = self._request(exchange, target, query, headers, authenticated.requester, body)
         if request.bucket is not None:
             await fetch(gateway, partial(read_rows_of, request))
-        if route.may_take_long:
-            work = self._answer(exchange, route.run(request, gateway))
-            return await answer_in_time(gateway.tasks, work, self._silence_s_max)
         if gateway.distant:
-            return await answer_near_or_far(exchange, request, gateway, route)
-        return await route.run(request, gateway)
+            work: Awaitable[S3Response] = answer_near_or_far(exchange, request, gateway, route)
+        else:
+            work = route.run(request, gateway)
+        if route.may_take_long:
+            answer = self._answer(exchange, work)
+            return await answer_in_time(gateway.tasks, answer, self._silence_s_max)
+        return await work
 
     def _request(
         self,

@@ -97,7 +97,12 @@ class IncomingBytes:
 
     A client may send nothing for a while, and after as long in all it must have kept up a rate:
     one that sends a byte now and then would hold its place among the requests in flight for ever.
+
+    Attributes:
+        recording: if set, receives a copy of every byte that is read, including any framing.
     """
+
+    recording: bytearray | None = None
 
     def __init__(
         self,
@@ -142,6 +147,8 @@ class IncomingBytes:
             self.has_ended = True
             raise IncompleteBody("The client went away before the body had ended.")
         data: bytes | bytearray = message["body"]
+        if self.recording is not None:
+            self.recording += data
         size_bytes = len(data)
         self.received_bytes += size_bytes
         self._left_s += size_bytes / self._settings.body_bytes_per_s_min

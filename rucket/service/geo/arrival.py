@@ -37,15 +37,16 @@ def arrival_status(
     if metadata.home_region in settings.other_regions:
         return REPLICA.upper()
     has_arrived = all(
-        _has_passed(snapshot, STREAM_PREFIX + region, bucket, key, metadata)
+        has_passed(snapshot, STREAM_PREFIX + region, bucket, key, metadata)
         for region in settings.other_regions
     )
     return COMPLETED if has_arrived else PENDING
 
 
-def _has_passed(
+def has_passed(
     snapshot: Snapshot, stream: str, bucket: BucketInfo, key: str, metadata: ObjectMetadata
 ) -> bool:
+    """Return whether a stream has delivered a version, including its last change."""
     position = stream_position(snapshot, stream)
     if position is None or position.hlc < newest_stamp(metadata):
         return False

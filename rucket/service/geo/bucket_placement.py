@@ -10,6 +10,7 @@ from rucket.model.configurations import PLACEMENT, encode_configuration
 from rucket.model.errors import InvalidArgument
 from rucket.service.buckets import existing_bucket, put_configuration
 from rucket.service.gateway import Gateway  # noqa: TC001 -- msgspec reads annotations of this module
+from rucket.service.geo.coordination import coordinator_of
 from rucket.service.geo.placement import home_of, placement_of
 
 
@@ -60,3 +61,7 @@ async def place_bucket(gateway: Gateway, name: str, change: PlacementChange) -> 
     }
     changed = msgspec.structs.replace(placement_of(bucket), **wanted)
     await put_configuration(gateway, bucket, PLACEMENT, encode_configuration(changed))
+    coordinator = coordinator_of(gateway)
+    if coordinator is not None:
+        # A region that still follows the old settings would decide conditional writes by itself.
+        await coordinator.keys.announce_bucket(name)

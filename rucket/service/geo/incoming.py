@@ -221,12 +221,7 @@ class IncomingChanges:
                 return Result.GONE if found is None else Result.TAKEN
         metadata, content = sent.metadata, Content()
         if need is Need.ALL and not metadata.is_delete_marker:
-            if sent.upload_id:
-                found = await self._uploaded(sent)
-            elif sent.data is not None:
-                found = await self._kept(sent, sent.data)
-            else:
-                found = None
+            found = await self.store(sent)
             if found is None:
                 return Result.WANTED
             metadata, content = found
@@ -259,6 +254,12 @@ class IncomingChanges:
             command = msgspec.structs.replace(command, commit_id=self._new_id())
         await discard(self._gateway, content)
         return Result.NOT_NOW
+
+    async def store(self, sent: SentVersion) -> tuple[ObjectMetadata, Content] | None:
+        """Store the data of a version, or find it in its transfer. Return None if it is missing."""
+        if sent.upload_id:
+            return await self._uploaded(sent)
+        return None if sent.data is None else await self._kept(sent, sent.data)
 
     async def _kept(self, sent: SentVersion, data: bytes) -> tuple[ObjectMetadata, Content]:
         """Stores the bytes as this region stores its own."""

@@ -24,7 +24,7 @@ from rucket.service.geo.incoming import upload_name
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rucket.model.records import Content, StreamPosition
+    from rucket.model.records import Content, ObjectMetadata, StreamPosition
     from rucket.ports.regions import OtherRegion
     from rucket.ports.tasks import Task, Tasks
     from rucket.service.geo.outgoing import LargeVersion, OutgoingChanges, Told
@@ -57,6 +57,24 @@ def pieces_of(content: Content) -> Iterator[Piece]:
             yield Piece(extent.blob_id, extent.offset + start, length)
 
 
+async def send_pieces(
+    tasks: Tasks,
+    outgoing: OutgoingChanges,
+    other: OtherRegion,
+    metadata: ObjectMetadata,
+    content: Content,
+) -> bytes:
+    """Send the pieces of a version that the other region lacks. Return the ID of the transfer."""
+    name = upload_name(metadata)
+    state = await tasks.run_blocking(other.open_upload, UploadRequest(name, metadata))
+    there = frozenset(state.numbers)
+    for number, piece in enumerate(pieces_of(content), 1):
+        if number not in there:
+            data = await tasks.run_blocking(outgoing.read_range, *piece)
+            await tasks.run_blocking(other.send_piece, name, state.upload_id, number, data)
+    return state.upload_id
+
+
 async def send_in_pieces(
     tasks: Tasks, outgoing: OutgoingChanges, other: OtherRegion, version: LargeVersion
 ) -> None:
@@ -68,14 +86,8 @@ async def send_in_pieces(
     """
     (sent,) = version.batch.changes
     assert isinstance(sent, SentVersion), "nothing else has bytes"
-    name = upload_name(sent.metadata)
-    state = await tasks.run_blocking(other.open_upload, UploadRequest(name, sent.metadata))
-    there = frozenset(state.numbers)
-    for number, piece in enumerate(pieces_of(version.content), 1):
-        if number not in there:
-            data = await tasks.run_blocking(outgoing.read_range, *piece)
-            await tasks.run_blocking(other.send_piece, name, state.upload_id, number, data)
-    whole = msgspec.structs.replace(sent, upload_id=state.upload_id)
+    upload_id = await send_pieces(tasks, outgoing, other, sent.metadata, version.content)
+    whole = msgspec.structs.replace(sent, upload_id=upload_id)
     batch = msgspec.structs.replace(version.batch, changes=(whole,))
     answer = await tasks.run_blocking(other.tell, batch)
     if answer.results not in ((Result.TAKEN,), (Result.GONE,)):

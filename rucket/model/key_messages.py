@@ -1,0 +1,87 @@
+"""Messages with which one region consults another about individual keys. Pure.
+
+::
+
+    POST  /regions/keys      KeyRequest          KeyReply
+    POST  /regions/writes    ConditionalWrite    WriteDecision
+
+The encoding is described in `rucket.model.region_messages`. A region that runs an earlier release
+responds to both requests with 404, and still replicates.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+import msgspec
+
+from rucket.model.records import Record, VersionName
+from rucket.model.region_messages import (  # noqa: TC001 -- msgspec reads annotations
+    Batch,
+    Result,
+    SentVersion,
+)
+
+OBJECTS_PER_REQUEST_MAX: Final = 200
+
+FORWARDED_TLS_HEADER: Final = "x-rucket-forwarded-tls"
+"""The TLS version of the client whose request is forwarded. Bucket policies can test it."""
+
+
+class ObjectRef(Record, frozen=True):
+    """One version of a key. A `version` of None means the newest version or delete marker."""
+
+    key: str
+    version: VersionName | None = None
+
+
+class KeyRequest(Record, frozen=True):
+    """Requests the current state of some objects in one bucket.
+
+    Attributes:
+        batch: changes that the receiver merges before it reads the objects.
+        with_data: whether the reply includes the bodies of small objects.
+    """
+
+    batch: Batch
+    bucket_name: str
+    objects: Annotated[tuple[ObjectRef, ...], msgspec.Meta(max_length=OBJECTS_PER_REQUEST_MAX)]
+    with_data: bool = False
+
+
+class KeyReply(Record, frozen=True):
+    """The state of the requested objects.
+
+    Attributes:
+        results: the result of each change in the request's batch.
+        batch: the bucket, and the versions and tombstones of the objects.
+        object_count: how many of the requested objects, counted from the first, `batch` covers.
+        home_region: the bucket's home region according to the receiver, read after the merge.
+            Empty if the receiver has no such bucket.
+    """
+
+    results: tuple[Result, ...]
+    batch: Batch
+    object_count: int
+    home_region: str
+
+
+class ConditionalWrite(Record, frozen=True):
+    """A conditional write that the bucket's home region is asked to commit.
+
+    Attributes:
+        owner_id: the bucket's owner, because two owners can create the same name at once.
+        command: the encoded command, without content.
+        version: the new version and its data, or the transfer that holds the data. None for a
+            command that writes no data.
+    """
+
+    owner_id: str
+    command: bytes
+    version: SentVersion | None = None
+
+
+class WriteDecision(Record, frozen=True):
+    """The encoded outcome of a `ConditionalWrite`."""
+
+    outcome: bytes

@@ -1,0 +1,222 @@
+"""The commits of a gateway process that must consult other regions first.
+
+::
+
+    conditional write to a Global bucket   in the home region ──> `HomeDecisions`
+                                           elsewhere ──> sent to the home region, then pulled back
+    delete of an object that is missing    fetched first if a client can know of it
+
+The region that receives a request authorizes it, verifies and encrypts its body, and builds the
+command. Only the command and the data travel, so a copy can use a source, and a completion can use
+parts, that the home region does not have.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+from typing_extensions import override
+
+from rucket.model.commit_ids import is_unreplicated_id
+from rucket.model.errors import (
+    CommitUnknownError,
+    OperatingError,
+    RegionRefusesError,
+    RegionUnreachableError,
+    ServiceUnavailable,
+)
+from rucket.model.key_messages import ConditionalWrite, ObjectRef
+from rucket.model.records import Content, VersionName
+from rucket.model.region_messages import SentVersion
+from rucket.ports.commits import Commits
+from rucket.service.commits import new_commit_id
+from rucket.service.geo.home_decisions import HomeDecisions, KeyCommand, refs_of
+from rucket.service.geo.key_sync import KeySync
+from rucket.service.geo.outgoing import SMALL_SIZE_BYTES_MAX, size_of
+from rucket.service.geo.placement import home_of, placement_of
+from rucket.service.geo.sending import send_pieces
+from rucket.service.ingest import discard
+from rucket.state.commands import (
+    AbortMultipartUpload,
+    CompleteMultipartUpload,
+    DeleteCondition,
+    DeleteObject,
+    PutObject,
+    RenameObject,
+    WriteCondition,
+    encode_command,
+)
+from rucket.state.object_versions import find_version
+from rucket.state.outcomes import Committed, Conflicted, Rejected, decode_outcome
+from rucket.state.rows import find_bucket
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rucket.model.records import BucketInfo, Record
+    from rucket.service.gateway import Gateway
+    from rucket.service.geo.outgoing import OutgoingChanges
+    from rucket.service.geo.peers import Peer
+
+_DECISION_TIMEOUT_S: Final = 45.0
+"""Longer than the home region's timeouts for reading, spreading and confirming together."""
+
+_NO_WRITE_CONDITION: Final = WriteCondition()
+_NO_DELETE_CONDITION: Final = DeleteCondition()
+_STILL_REPLICATING: Final = Rejected(
+    ServiceUnavailable.code,
+    "This object is still being replicated to this region and was not deleted. Try again later.",
+)
+
+
+class RegionCoordinator(Commits):
+    """The `Commits` port of a gateway process in a region that replicates with others.
+
+    Args:
+        gateway: its commits spread the changes of ``Global`` buckets to a majority.
+    """
+
+    def __init__(self, gateway: Gateway, outgoing: OutgoingChanges, peers: Sequence[Peer]) -> None:
+        self._gateway = gateway
+        self._outgoing = outgoing
+        self.keys = KeySync(gateway, outgoing, peers)
+        self.decisions = HomeDecisions(gateway, self.keys)
+
+    @override
+    async def commit(self, command: Record) -> Record:
+        gateway = self._gateway
+        if not isinstance(command, KeyCommand):
+            return await gateway.commits.commit(command)
+        is_conditional = _is_conditional(command)
+        if not is_conditional and not isinstance(command, DeleteObject):
+            return await gateway.commits.commit(command)
+        bucket = gateway.index.read(lambda snapshot: find_bucket(snapshot, command.bucket_name))
+        if bucket is None or bucket.bucket_id != command.bucket_id:
+            return await gateway.commits.commit(command)
+        if is_conditional and placement_of(bucket).consistency == "Global":
+            home = self.keys.peers.get(home_of(gateway.settings, bucket))
+            if home is None:
+                return await self.decisions.commit(command)
+            return await self._delegate(home, bucket, command)
+        # Deleting a missing object leaves no tombstone, so the object would appear afterwards.
+        if _removes_version(command) and not await self.keys.fetch_if_missing(
+            bucket, refs_of(command)[0]
+        ):
+            return _STILL_REPLICATING
+        return await gateway.commits.commit(command)
+
+    @override
+    async def sync(self) -> None:
+        await self._gateway.commits.sync()
+
+    @override
+    async def ready(self) -> bool:
+        return await self._gateway.commits.ready()
+
+    async def _delegate(self, home: Peer, bucket: BucketInfo, command: KeyCommand) -> Record:
+        """Commit a command in the home region, and return once its effect is visible here."""
+        try:
+            reply = await self.keys.pull(home, bucket.name, [])
+        except OperatingError:
+            return _unreachable(home)
+        if reply is None:
+            # The home region runs an earlier release, in which each region decides alone.
+            return await self._gateway.commits.commit(command)
+        try:
+            write = await self._prepare(home, bucket, command)
+        except FileNotFoundError:
+            return Conflicted()  # The source of a copy, or a part, was replaced in the meantime.
+        except (RegionRefusesError, RegionUnreachableError):
+            return _unreachable(home)
+        # From here on the write may have happened, so no error may claim otherwise.
+        try:
+            decision = await home.call(
+                home.decisions, _DECISION_TIMEOUT_S, home.region.commit_write, write
+            )
+            if decision is None:
+                return _unreachable(home)
+            outcome = decode_outcome(decision.outcome)
+            if isinstance(outcome, Committed):
+                await self._adopt(home, bucket, command, outcome)
+                return outcome
+        except OperatingError as error:
+            raise CommitUnknownError(f"conditional write in region {home.name}: {error}") from error
+        with suppress(OperatingError):  # The loser usually reads the winner's version next.
+            await self.keys.pull(home, bucket.name, refs_of(command))
+        return outcome
+
+    async def _prepare(
+        self, home: Peer, bucket: BucketInfo, command: KeyCommand
+    ) -> ConditionalWrite:
+        """Build the message for a command, and transfer data that does not fit into it."""
+        if not isinstance(command, PutObject | CompleteMultipartUpload):
+            return ConditionalWrite(bucket.owner_id, encode_command(command))
+        content, outgoing = command.content, self._outgoing
+        # The version ID makes the name of the transfer unique.
+        metadata = msgspec.structs.replace(command.metadata, version_id=command.commit_id)
+        sent = outgoing.with_key(SentVersion(0, command.key, metadata))
+        if isinstance(command, PutObject) and size_of(content) <= SMALL_SIZE_BYTES_MAX:
+            data = await self._gateway.tasks.run_blocking(outgoing.read, content)
+            sent = msgspec.structs.replace(sent, data=data)
+        else:
+            upload_id = await send_pieces(home.messages, outgoing, home.region, metadata, content)
+            sent = msgspec.structs.replace(sent, upload_id=upload_id)
+        command = msgspec.structs.replace(command, content=Content())
+        if isinstance(command, CompleteMultipartUpload):
+            command = msgspec.structs.replace(command, parts=())
+        return ConditionalWrite(bucket.owner_id, encode_command(command), sent)
+
+    async def _adopt(
+        self, home: Peer, bucket: BucketInfo, command: KeyCommand, outcome: Committed
+    ) -> None:
+        """Pull a committed write, and release the data that this region had staged for it."""
+        gateway, refs = self._gateway, refs_of(command)
+        if isinstance(command, PutObject | CompleteMultipartUpload):
+            name = VersionName(outcome.hlc, outcome.version_id)
+            with gateway.index.snapshot() as snapshot:
+                has_arrived = find_version(snapshot, bucket.bucket_id, command.key, name)
+            refs = [] if has_arrived else [*refs, ObjectRef(command.key, name)]
+        if refs:
+            await self.keys.pull(home, bucket.name, refs, waits_for_large=True)
+        if isinstance(command, CompleteMultipartUpload):
+            place = bucket.bucket_id, command.key, command.upload_id
+            await gateway.commits.commit(AbortMultipartUpload(new_commit_id(gateway), *place))
+        elif isinstance(command, PutObject) and not command.shares_blobs:
+            await discard(gateway, command.content)  # No command of this region references them.
+
+
+def coordinator_of(gateway: Gateway) -> RegionCoordinator | None:
+    """Return the coordinator of a gateway, or None if the gateway consults no other region."""
+    return gateway.commits if isinstance(gateway.commits, RegionCoordinator) else None
+
+
+def _is_conditional(command: KeyCommand) -> bool:
+    """Return whether a client's command depends on the current state of its key.
+
+    Bucket replication uses conditions only to detect its own retries, which needs no other region.
+    """
+    if isinstance(command, RenameObject):
+        return True
+    if isinstance(command, DeleteObject):
+        is_replica = is_unreplicated_id(command.commit_id)
+        return command.condition != _NO_DELETE_CONDITION and not is_replica
+    is_replica = isinstance(command, PutObject) and bool(
+        command.metadata.replication_status.regions
+    )
+    return command.condition != _NO_WRITE_CONDITION and not is_replica
+
+
+def _removes_version(command: KeyCommand) -> bool:
+    return isinstance(command, DeleteObject) and (
+        command.version is not None or not command.versioning
+    )
+
+
+def _unreachable(home: Peer) -> Rejected:
+    return Rejected(
+        ServiceUnavailable.code,
+        f"Region {home.name} decides conditional writes to this bucket and is unavailable. "
+        "Nothing was written. Try again later.",
+    )

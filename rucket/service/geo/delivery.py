@@ -1,0 +1,54 @@
+"""Sends changes to another region at once, without waiting for the replication stream.
+
+The stream sends the same changes again, which is harmless because merging is idempotent.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from rucket.model.errors import RegionRefusesError
+from rucket.model.region_messages import Result
+from rucket.service.geo.sending import send_in_pieces
+
+if TYPE_CHECKING:
+    from rucket.service.geo.outgoing import OutgoingChanges, Told
+    from rucket.service.geo.peers import Peer
+
+TIMEOUT_S: Final = 20.0
+RETRY_PAUSE_S: Final = 0.1
+MERGED: Final = frozenset({Result.TAKEN, Result.GONE})
+"""Results which mean that the receiver has the change, or has a later change that replaces it."""
+
+_CLOCK_WAITS_MAX: Final = int(TIMEOUT_S / RETRY_PAUSE_S)
+_TRANSFERS_MAX: Final = 3
+
+
+async def deliver(peer: Peer, outgoing: OutgoingChanges, told: Told) -> frozenset[Result]:
+    """Send a batch and the data of its large versions. Return the distinct results.
+
+    Raises:
+        OperatingError: the region is unreachable or refuses the batch, or data is unreadable here.
+    """
+    wait_count = transfer_count = 0
+    while True:
+        answer = await peer.call(peer.messages, TIMEOUT_S, peer.region.tell, told.batch)
+        results = list(answer.results)
+        if Result.AHEAD in results and wait_count < _CLOCK_WAITS_MAX:
+            wait_count += 1
+            await peer.messages.sleep(RETRY_PAUSE_S)
+            continue
+        try:
+            for place, result in enumerate(results):
+                if result is Result.WANTED:
+                    await send_in_pieces(peer.messages, outgoing, peer.region, told.alone(place))
+                    results[place] = Result.TAKEN
+        except FileNotFoundError:
+            pass  # The version was deleted here in the meantime, so its result stays WANTED.
+        except RegionRefusesError:
+            # The stream shares the transfer and may have finished it first.
+            transfer_count += 1
+            if transfer_count < _TRANSFERS_MAX:
+                continue
+            raise
+        return frozenset(results)

@@ -1,0 +1,237 @@
+"""The home region's part of a conditional write to a ``Global`` bucket.
+
+::
+
+    1. read      pull the key from a majority of the regions
+    2. commit    the log of the home region evaluates the condition
+    3. spread    a majority of the regions stores the change (`rucket.service.geo.global_writes`)
+    4. confirm   a majority has the change and still regards this region as the home region
+
+Step 1 finds every acknowledged write, because any two majorities overlap. It also refuses the write
+before anything is stored if too few regions are reachable.
+
+Step 4 covers a change of the home region, during which two regions can both act as the home. Step 1
+sends the bucket's configuration before it reads. A region in both majorities therefore either
+stored the old home's write first, and the new home finds it, or learned of the new home first, and
+the old home does not acknowledge its write.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from rucket.model.errors import CommitUnknownError, RegionRefusesError, ServiceUnavailable
+from rucket.model.key_messages import ObjectRef, WriteDecision
+from rucket.model.records import Content, MultipartUpload
+from rucket.model.region_messages import MalformedMessageError
+from rucket.service.commits import new_commit_id
+from rucket.service.geo.delivery import MERGED
+from rucket.service.geo.incoming import IncomingChanges, upload_name
+from rucket.service.geo.key_sync import PULL_TIMEOUT_S
+from rucket.service.geo.peers import majority_of, reach_quorum
+from rucket.service.geo.placement import is_at_home
+from rucket.service.ingest import committing, discard
+from rucket.state.changes import changes_of
+from rucket.state.commands import (
+    AbortMultipartUpload,
+    CompleteMultipartUpload,
+    CreateMultipartUpload,
+    DeleteObject,
+    MalformedCommandError,
+    PutObject,
+    RenameObject,
+    decode_command,
+)
+from rucket.state.object_rules import write_refusal
+from rucket.state.outcomes import Committed, Rejected, encode_outcome
+from rucket.state.placement import placement_group
+from rucket.state.rows import (
+    TRANSFERS_ID,
+    find_bucket,
+    find_completed_upload,
+    find_object,
+    find_upload,
+)
+
+if TYPE_CHECKING:
+    from rucket.model.key_messages import ConditionalWrite
+    from rucket.model.records import Record
+    from rucket.model.region_messages import SentVersion
+    from rucket.service.gateway import Gateway
+    from rucket.service.geo.key_sync import KeySync
+    from rucket.service.geo.peers import Peer
+
+KeyCommand = PutObject | CompleteMultipartUpload | DeleteObject | RenameObject
+"""The commands that can carry a condition."""
+
+_NO_MAJORITY: Final = Rejected(
+    ServiceUnavailable.code,
+    "A conditional write to this bucket needs a majority of the regions, and too few are "
+    "reachable. Nothing was written. Try again later.",
+)
+_NOT_HOME: Final = Rejected(
+    ServiceUnavailable.code,
+    "The home region of this bucket is changing. Nothing was written. Try again.",
+)
+
+
+def refs_of(command: KeyCommand) -> list[ObjectRef]:
+    """Return the objects on which the outcome of a command depends."""
+    if isinstance(command, RenameObject):
+        return [ObjectRef(command.source_key), ObjectRef(command.key)]
+    return [ObjectRef(command.key, command.version if isinstance(command, DeleteObject) else None)]
+
+
+class HomeDecisions:
+    """Commits conditional writes to the ``Global`` buckets whose home is this region.
+
+    Args:
+        gateway: its commits spread changes to a majority, and treat no condition specially.
+    """
+
+    def __init__(self, gateway: Gateway, keys: KeySync) -> None:
+        self._gateway = gateway
+        self._keys = keys
+        self._peers = list(keys.peers.values())
+        self._incoming = IncomingChanges(gateway)
+
+    async def commit(self, command: KeyCommand) -> Record:
+        """Commit a conditional write from a client of this region.
+
+        Raises:
+            CommitUnknownError: the write may have happened, but no majority has confirmed it.
+        """
+        return await self._read_majority(command) or await self._commit_and_confirm(command)
+
+    async def respond(self, write: ConditionalWrite) -> WriteDecision:
+        """Commit a conditional write from another region.
+
+        Raises:
+            MalformedMessageError: the message holds no conditional write.
+            OperatingError: the write may or may not have happened.
+        """
+        command, gateway = _decode(write), self._gateway
+        if gateway.cluster is not None:
+            await gateway.cluster.read_barrier()
+        bucket = gateway.index.read(lambda snapshot: find_bucket(snapshot, command.bucket_name))
+        if bucket is None or bucket.owner_id != write.owner_id:
+            raise RegionRefusesError(f"bucket {command.bucket_name} has not been replicated yet")
+        command = msgspec.structs.replace(command, bucket_id=bucket.bucket_id)
+        outcome: Record
+        if isinstance(command, PutObject | CompleteMultipartUpload):
+            assert write.version is not None, "checked when the message was decoded"
+            outcome = await self._write_version(command, write.version)
+        elif isinstance(command, RenameObject):
+            group = placement_group(bucket.bucket_id, command.key)
+            outcome = await self.commit(msgspec.structs.replace(command, placement_group=group))
+        else:
+            outcome = await self.commit(command)
+        return WriteDecision(encode_outcome(outcome))  # type: ignore[arg-type]
+
+    async def _write_version(
+        self, command: PutObject | CompleteMultipartUpload, sent: SentVersion
+    ) -> Record:
+        stored = await self._incoming.store(sent)
+        if stored is None:
+            raise RegionRefusesError("the transfer of the object's data has ended")
+        metadata, content = stored
+        group = placement_group(command.bucket_id, command.key)
+        metadata = msgspec.structs.replace(metadata, placement_group=group)
+        command = msgspec.structs.replace(command, metadata=metadata, content=content)
+        if isinstance(command, CompleteMultipartUpload):
+            outcome = await self._read_majority(command) or await self._complete(command)
+        else:
+            command = msgspec.structs.replace(command, shares_blobs=bool(sent.upload_id))
+            new_blobs = Content() if sent.upload_id else content
+            with committing(self._gateway, command, new_blobs) as stamped:
+                outcome = await self.commit(stamped)
+                if not isinstance(outcome, Committed):
+                    await discard(self._gateway, new_blobs)
+        if sent.upload_id:
+            # A committed version holds references of its own to the blobs of the transfer.
+            await self._abort(TRANSFERS_ID, upload_name(sent.metadata), sent.upload_id)
+        return outcome
+
+    async def _complete(self, command: CompleteMultipartUpload) -> Record:
+        """Complete an upload of another region through an empty upload in this region.
+
+        The empty upload has the ID of the original, so a repeated request gets the same response.
+        """
+        gateway, place = self._gateway, (command.bucket_id, command.key)
+        with gateway.index.snapshot() as snapshot:
+            is_repeated = find_completed_upload(snapshot, command.upload_id) is not None
+            refusal = write_refusal(command.condition, find_object(snapshot, *place), command.key)
+        if is_repeated:
+            return await self._commit_and_confirm(command)
+        if refusal is not None:
+            return refusal
+        # An upload ID is also a commit ID, so it cannot be created again after a rejected attempt.
+        for upload_id in (command.upload_id, new_commit_id(gateway)):
+            upload = MultipartUpload(upload_id, 0, command.metadata.owner_id, command.metadata)
+            await gateway.commits.commit(CreateMultipartUpload(upload_id, *place, upload))
+            with gateway.index.snapshot() as snapshot:
+                if find_upload(snapshot, *place, upload_id) is not None:
+                    break
+                if find_completed_upload(snapshot, upload_id) is not None:
+                    break
+        command = msgspec.structs.replace(command, upload_id=upload_id)
+        outcome = await self._commit_and_confirm(command)
+        if not isinstance(outcome, Committed):
+            await self._abort(*place, upload_id)
+        return outcome
+
+    async def _abort(self, bucket_id: int, key: str, upload_id: bytes) -> None:
+        command = AbortMultipartUpload(new_commit_id(self._gateway), bucket_id, key, upload_id)
+        await self._gateway.commits.commit(command)
+
+    async def _read_majority(self, command: KeyCommand) -> Rejected | None:
+        """Pull the command's keys from a majority. Return a rejection if that is not possible."""
+        gateway = self._gateway
+
+        async def pull(peer: Peer) -> bool:
+            reply = await self._keys.pull(peer, command.bucket_name, refs_of(command))
+            return reply is None or reply.home_region == gateway.settings.region
+
+        needed = majority_of(self._peers)
+        is_read = await reach_quorum(gateway.tasks, self._peers, needed, pull, PULL_TIMEOUT_S)
+        bucket = gateway.index.read(lambda snapshot: find_bucket(snapshot, command.bucket_name))
+        if bucket is not None and not is_at_home(gateway.settings, bucket):
+            return _NOT_HOME
+        return None if is_read else _NO_MAJORITY
+
+    async def _commit_and_confirm(self, command: KeyCommand) -> Record:
+        gateway = self._gateway
+        outcome = await gateway.commits.commit(command)
+        if not isinstance(outcome, Committed):
+            return outcome
+        if isinstance(command, CompleteMultipartUpload):
+            # A repeated request names the version that the first request created.
+            command = msgspec.structs.replace(command, commit_id=outcome.version_id)
+        changes = changes_of(command, outcome.hlc)
+
+        async def confirm(peer: Peer) -> bool:
+            reply = await self._keys.confirm(peer, command.bucket_name, changes)
+            if reply is None:
+                return True
+            return reply.home_region == gateway.settings.region and MERGED.issuperset(reply.results)
+
+        needed = majority_of(self._peers)
+        if not await reach_quorum(gateway.tasks, self._peers, needed, confirm, PULL_TIMEOUT_S):
+            raise CommitUnknownError("no majority of the regions confirmed a conditional write")
+        return outcome
+
+
+def _decode(write: ConditionalWrite) -> KeyCommand:
+    try:
+        command = decode_command(write.command)
+    except MalformedCommandError as error:
+        raise MalformedMessageError(f"the command cannot be decoded: {error}") from error
+    if not isinstance(command, KeyCommand):
+        raise MalformedMessageError(f"{type(command).__name__} is not a conditional write")
+    if isinstance(command, PutObject | CompleteMultipartUpload) and (
+        write.version is None or command.content != Content()
+    ):
+        raise MalformedMessageError("a write must carry its data outside the command")
+    return command

@@ -1,0 +1,93 @@
+"""The replicated state of individual keys: the rows that decide what a request for a key finds."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from rucket.model.key_messages import ObjectRef
+from rucket.model.records import NULL_VERSION
+from rucket.ports.index import Table
+from rucket.service.geo.arrival import has_passed
+from rucket.service.geo.stream_notes import STREAM_PREFIX
+from rucket.state.bucket_merging import bucket_state
+from rucket.state.changes import RemovalChange, VersionChange
+from rucket.state.object_versions import find_version, name_of
+from rucket.state.rows import prefix_end
+from rucket.state.stream_rules import stream_position
+from rucket.state.tombstones import decode_history_key, find_tombstone, history_key
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rucket.model.records import BucketInfo, Tombstone, VersionName
+    from rucket.ports.index import Snapshot
+    from rucket.state.changes import Change
+
+_TOMBSTONES_PER_KEY_MAX: Final = 4
+
+
+def tombstones_of(
+    snapshot: Snapshot, bucket_name: str, ref: ObjectRef
+) -> dict[VersionName, Tombstone]:
+    """Return the tombstones of the null version and of the named version.
+
+    For a reference to the newest version, return those of the newest deleted versions as well.
+    """
+    if ref.version is None:
+        start = history_key(bucket_name, ref.key)
+        rows = snapshot.scan(Table.TOMBSTONES, start, prefix_end(start), _TOMBSTONES_PER_KEY_MAX)
+        names = [decode_history_key(row_key)[2] for row_key, _ in rows]
+    else:
+        names = [NULL_VERSION, ref.version]
+    found = {name: find_tombstone(snapshot, bucket_name, ref.key, name) for name in names}
+    return {name: stone for name, stone in found.items() if stone is not None}
+
+
+def removals_of(snapshot: Snapshot, bucket: BucketInfo, ref: ObjectRef) -> list[Change]:
+    """Return the changes that send the tombstones of an object to another region."""
+    names = tombstones_of(snapshot, bucket.name, ref)
+    return [RemovalChange(bucket.bucket_id, bucket.name, ref.key, name) for name in names]
+
+
+def state_of(snapshot: Snapshot, bucket: BucketInfo, ref: ObjectRef) -> list[Change]:
+    """Return the changes that send an object and its tombstones to another region."""
+    changes = removals_of(snapshot, bucket, ref)
+    found = find_version(snapshot, bucket.bucket_id, ref.key, ref.version)
+    if found is not None:
+        changes.append(VersionChange(bucket.bucket_id, bucket.name, ref.key, name_of(found[0])))
+    return changes
+
+
+def newest_versions(
+    snapshot: Snapshot, bucket: BucketInfo, refs: Sequence[ObjectRef]
+) -> list[ObjectRef]:
+    """Resolve the references without a version to the newest versions in this region."""
+    keys = [ref.key for ref in refs if ref.version is None]
+    found = {key: find_version(snapshot, bucket.bucket_id, key, None) for key in keys}
+    return [
+        ObjectRef(key, name_of(version[0]))
+        for key, version in found.items()
+        if version is not None and not version[0].is_null_version
+    ]
+
+
+def may_lack_changes(snapshot: Snapshot, region: str, bucket: BucketInfo, ref: ObjectRef) -> bool:
+    """Return whether `region` may lack a change to the object or to its bucket's configuration."""
+    stream = STREAM_PREFIX + region
+    position, state = stream_position(snapshot, stream), bucket_state(snapshot, bucket.name)
+    if position is None or state is None:
+        return True
+    stones = tombstones_of(snapshot, bucket.name, ref).values()
+    timestamps = [state.hlc, state.versioning_hlc, *state.changed.values()]
+    timestamps += [stone.hlc for stone in stones if stone.region != region]
+    if max(timestamps) > position.hlc:
+        return True
+    found = find_version(snapshot, bucket.bucket_id, ref.key, ref.version)
+    if found is None:
+        return False
+    metadata = found[0]
+    if metadata.restoration is not None:
+        return True  # Each region restores its own archive, and a restore is never replicated.
+    if metadata.home_region == region and not (metadata.history and metadata.history.changed):
+        return False
+    return not has_passed(snapshot, stream, bucket, ref.key, metadata)

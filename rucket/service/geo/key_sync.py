@@ -1,0 +1,316 @@
+"""Synchronizes individual keys with another region while a client request waits.
+
+::
+
+    push   this region's state of the keys ──> merged by the other region
+    pull   the other region's state of the keys ──> merged by this region
+
+Both use the messages and merge rules of replication, so they only apply changes earlier than the
+stream would. A pull carries small bodies itself and waits for the stream to deliver large ones.
+"""
+
+from __future__ import annotations
+
+import math
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from rucket.model.errors import RegionRefusesError, RegionUnreachableError
+from rucket.model.key_messages import OBJECTS_PER_REQUEST_MAX, KeyReply, KeyRequest, ObjectRef
+from rucket.model.region_messages import Result, SentRemoval, SentVersion
+from rucket.service.geo.delivery import MERGED, RETRY_PAUSE_S, TIMEOUT_S, deliver
+from rucket.service.geo.incoming import IncomingChanges
+from rucket.service.geo.key_state import newest_versions, removals_of, state_of
+from rucket.service.geo.outgoing import SMALL_SIZE_BYTES_MAX
+from rucket.service.geo.peers import majority_of, reach_quorum
+from rucket.service.geo.placement import home_of, placement_of
+from rucket.state.bucket_merging import joined_as
+from rucket.state.changes import BucketChange, VersionChange
+from rucket.state.object_versions import find_version, name_of
+from rucket.state.rows import find_bucket
+from rucket.state.tombstones import find_tombstone
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from rucket.model.records import BucketInfo
+    from rucket.model.region_messages import Batch, SentChange
+    from rucket.ports.index import Snapshot
+    from rucket.service.gateway import Gateway
+    from rucket.service.geo.outgoing import OutgoingChanges, Told
+    from rucket.service.geo.peers import Peer
+    from rucket.state.changes import Change
+
+    Select = Callable[[Snapshot, BucketInfo, ObjectRef], list[Change]]
+
+PULL_TIMEOUT_S: Final = 10.0
+
+_BEST_EFFORT_TIMEOUT_S: Final = 3.0
+_SKIP_UNRESPONSIVE_S: Final = 10.0
+_SLOW_LINK_BYTES_PER_S: Final = 1024 * 1024
+_POLL_PAUSE_S_MAX: Final = 1.0
+_KEYS_PER_ROUND: Final = OBJECTS_PER_REQUEST_MAX // 2
+"""A pull adds at most one reference for each reference that it is given."""
+
+
+class StillReplicatingError(RegionUnreachableError):
+    """Another region has a change that did not arrive in this region in time."""
+
+
+class KeySync:
+    """Pushes and pulls keys, and responds to the pulls of other regions.
+
+    Attributes:
+        peers: the other regions, by name.
+    """
+
+    def __init__(self, gateway: Gateway, outgoing: OutgoingChanges, peers: Sequence[Peer]) -> None:
+        self._gateway = gateway
+        self._outgoing = outgoing
+        self._incoming = IncomingChanges(gateway)
+        self._skipped_until_s: dict[str, float] = {}
+        self.peers = {peer.name: peer for peer in peers}
+
+    async def push(self, peer: Peer, bucket_name: str, refs: Sequence[ObjectRef]) -> None:
+        """Return once `peer` has this region's state of the bucket and the objects.
+
+        Raises:
+            OperatingError: the region is unreachable, or did not merge everything in time.
+        """
+        self._check_joined()
+        changes = self._changes(bucket_name, refs, state_of)
+
+        async def send(peer: Peer) -> bool:
+            rest = changes
+            while rest:
+                told = await self._encode(rest, with_data=True)
+                if not await deliver(peer, self._outgoing, told) <= MERGED:
+                    return False
+                rest = rest[told.change_count :]
+            return True
+
+        if not await reach_quorum(self._gateway.tasks, [peer], 1, send, TIMEOUT_S):
+            raise RegionUnreachableError(f"region {peer.name} did not confirm the changes")
+
+    async def pull(
+        self,
+        peer: Peer,
+        bucket_name: str,
+        refs: Sequence[ObjectRef],
+        *,
+        timeout_s: float = PULL_TIMEOUT_S,
+        waits_for_large: bool = False,
+    ) -> KeyReply | None:
+        """Return once this region has the state that `peer` has of the bucket and the objects.
+
+        The peer merges this region's bucket configuration before it reads the objects.
+
+        Args:
+            waits_for_large: whether the timeout grows with the size of the missing versions.
+
+        Returns:
+            The last reply, or None if the peer runs a release that does not support pulls.
+
+        Raises:
+            StillReplicatingError: the peer responded, but its changes did not arrive in time.
+            OperatingError: the peer is unreachable, or this region cannot store the changes.
+        """
+        self._check_joined()
+        reply = None
+        for start in range(0, max(len(refs), 1), _KEYS_PER_ROUND):
+            some = refs[start : start + _KEYS_PER_ROUND]
+            reply = await self._pull(
+                peer, bucket_name, some, timeout_s, waits_for_large=waits_for_large
+            )
+            if reply is None:
+                break
+        return reply
+
+    async def _pull(
+        self,
+        peer: Peer,
+        bucket_name: str,
+        refs: Sequence[ObjectRef],
+        timeout_s: float,
+        *,
+        waits_for_large: bool,
+    ) -> KeyReply | None:
+        clock = self._gateway.clock
+        started_s, pause_s, with_data = clock.monotonic_s(), 0.0, False
+        settled: set[ObjectRef] = set()
+        missing = self._unsettled(bucket_name, refs, settled)
+        while True:
+            told = await self._encode(self._changes(bucket_name, refs, removals_of))
+            request = KeyRequest(told.batch, bucket_name, tuple(missing), with_data)
+            reply = await peer.call(peer.messages, timeout_s, peer.region.read_keys, request)
+            if reply is None:
+                return None
+            merged = await self._merge(reply.batch)
+            late = [change for change, result in merged if result is not Result.TAKEN]
+            versions = [each for each in late if isinstance(each, SentVersion)]
+            sizes = [version.metadata.size_bytes for version in versions]
+            is_merged = not late and MERGED.issuperset(reply.results)
+            if is_merged:
+                settled.update(missing[: reply.object_count], _versions_in(reply.batch))
+                # A tombstone can uncover an older version, which the peer may have deleted too.
+                missing = self._unsettled(bucket_name, refs, settled)
+                if not missing:
+                    return reply
+            extra_s = sum(sizes) / _SLOW_LINK_BYTES_PER_S if waits_for_large else 0.0
+            if clock.monotonic_s() - started_s > timeout_s + extra_s:
+                raise StillReplicatingError(
+                    f"changes to bucket {bucket_name} have not arrived from region {peer.name}"
+                )
+            with_data = min(sizes, default=math.inf) <= SMALL_SIZE_BYTES_MAX
+            if not (is_merged and reply.object_count):
+                await self._gateway.tasks.sleep(pause_s)
+                pause_s = min(pause_s + RETRY_PAUSE_S / 2, _POLL_PAUSE_S_MAX)
+
+    async def confirm(
+        self, peer: Peer, bucket_name: str, changes: Sequence[Change]
+    ) -> KeyReply | None:
+        """Ask whether `peer` has these changes, and which region is the bucket's home.
+
+        Returns:
+            None if the peer runs a release that does not support the request.
+        """
+        request = KeyRequest((await self._encode(changes)).batch, bucket_name, ())
+        return await peer.call(peer.messages, PULL_TIMEOUT_S, peer.region.read_keys, request)
+
+    async def respond(self, request: KeyRequest) -> KeyReply:
+        """Respond to a pull or a confirmation request from another region."""
+        gateway = self._gateway
+        if gateway.cluster is not None:
+            await gateway.cluster.read_barrier()
+        results = tuple(result for _, result in await self._merge(request.batch))
+        changes: list[Change] = []
+        ends = []
+        with gateway.index.snapshot() as snapshot:
+            bucket = find_bucket(snapshot, request.bucket_name)
+            if bucket is not None:
+                changes.append(BucketChange(bucket.name))
+            for ref in request.objects:
+                changes += [] if bucket is None else state_of(snapshot, bucket, ref)
+                ends.append(len(changes))
+        told = await self._encode(changes, with_data=request.with_data)
+        # A version without a message was replaced or is unreadable, so its key must be read again.
+        sent = set(told.sources)
+        unsent = (
+            place
+            for place, change in enumerate(changes)
+            if isinstance(change, VersionChange) and place not in sent
+        )
+        covered = min(next(unsent, len(changes)), told.change_count)
+        home = "" if bucket is None else home_of(gateway.settings, bucket)
+        return KeyReply(results, told.batch, sum(end <= covered for end in ends), home)
+
+    async def fetch_if_missing(self, bucket: BucketInfo, ref: ObjectRef) -> bool:
+        """Fetch an object that is missing here, if a client can know of it from another region.
+
+        Unreachable regions are ignored, so that this region stays writable without them.
+
+        Returns:
+            False if another region has the object and it did not arrive in time.
+        """
+        with self._gateway.index.snapshot() as snapshot:
+            if find_version(snapshot, bucket.bucket_id, ref.key, ref.version) is not None:
+                return True
+        peers, placement = list(self.peers.values()), placement_of(bucket)
+        if ref.version is not None or placement.reads == "Any":
+            needed = len(peers)
+        elif placement.consistency == "Global":
+            needed = majority_of(peers) if placement.reads == "Nearest" else len(peers)
+        elif placement.reads == "Nearest":
+            return True
+        else:
+            home = home_of(self._gateway.settings, bucket)
+            peers = [peer for peer in peers if peer.name == home]
+            needed = len(peers)
+        return await self._pull_if_reachable(peers, needed, bucket.name, [ref])
+
+    async def announce_bucket(self, bucket_name: str) -> None:
+        """Send a bucket's configuration to all regions that are reachable."""
+        peers = list(self.peers.values())
+        await self._pull_if_reachable(peers, len(peers), bucket_name, [])
+
+    async def _pull_if_reachable(
+        self, peers: Sequence[Peer], needed: int, bucket_name: str, refs: Sequence[ObjectRef]
+    ) -> bool:
+        """Pull from up to `needed` peers. Return False if a known change is still missing."""
+        clock, is_complete = self._gateway.clock, True
+
+        async def pull(peer: Peer) -> bool:
+            nonlocal is_complete
+            started_s = clock.monotonic_s()
+            if started_s < self._skipped_until_s.get(peer.name, -math.inf):
+                return False
+            try:
+                await self.pull(peer, bucket_name, refs, timeout_s=_BEST_EFFORT_TIMEOUT_S)
+            except StillReplicatingError:
+                is_complete = False
+                raise
+            except RegionUnreachableError:
+                if clock.monotonic_s() - started_s >= _BEST_EFFORT_TIMEOUT_S / 2:
+                    self._skipped_until_s[peer.name] = clock.monotonic_s() + _SKIP_UNRESPONSIVE_S
+                raise
+            return True
+
+        await reach_quorum(self._gateway.tasks, peers, needed, pull, PULL_TIMEOUT_S)
+        return is_complete
+
+    def _check_joined(self) -> None:
+        if not self._gateway.index.read(joined_as):
+            raise RegionRefusesError("this region has not joined the others: run rucket geo join")
+
+    def _changes(self, bucket_name: str, refs: Sequence[ObjectRef], select: Select) -> list[Change]:
+        """Return the bucket and the selected rows of the objects.
+
+        A deleted bucket is left to the stream, which sends it after the deletion of its objects.
+        """
+        with self._gateway.index.snapshot() as snapshot:
+            bucket = find_bucket(snapshot, bucket_name)
+            if bucket is None:
+                return []
+            rows = (change for ref in refs for change in select(snapshot, bucket, ref))
+            return [BucketChange(bucket_name), *dict.fromkeys(rows)]
+
+    def _unsettled(
+        self, bucket_name: str, refs: Sequence[ObjectRef], settled: set[ObjectRef]
+    ) -> list[ObjectRef]:
+        with self._gateway.index.snapshot() as snapshot:
+            bucket = find_bucket(snapshot, bucket_name)
+            newest = [] if bucket is None else newest_versions(snapshot, bucket, refs)
+        return [ref for ref in dict.fromkeys([*refs, *newest]) if ref not in settled]
+
+    async def _encode(self, changes: Sequence[Change], *, with_data: bool = False) -> Told:
+        encode = partial(self._outgoing.tell, changes, with_data=with_data)
+        return await self._gateway.tasks.run_blocking(encode)
+
+    async def _merge(self, batch: Batch) -> list[tuple[SentChange, Result]]:
+        """Merge a batch. The result of a change that needs no further attempt is TAKEN."""
+        with self._gateway.index.snapshot() as snapshot:
+            new = [
+                place for place, each in enumerate(batch.changes) if not _is_known(snapshot, each)
+            ]
+        changes = tuple(batch.changes[place] for place in new)
+        answer = await self._incoming.hear(msgspec.structs.replace(batch, changes=changes))
+        results = [Result.TAKEN] * len(batch.changes)
+        for place, result in zip(new, answer.results, strict=True):
+            if result not in MERGED:
+                results[place] = result
+        return list(zip(batch.changes, results, strict=True))
+
+
+def _is_known(snapshot: Snapshot, change: SentChange) -> bool:
+    """Return whether a change is a tombstone that this region has, which saves a commit."""
+    if not isinstance(change, SentRemoval):
+        return False
+    known = find_tombstone(snapshot, change.bucket_name, change.key, change.version)
+    return known is not None and known.hlc >= change.tombstone.hlc
+
+
+def _versions_in(batch: Batch) -> list[ObjectRef]:
+    versions = (change for change in batch.changes if isinstance(change, SentVersion))
+    return [ObjectRef(version.key, name_of(version.metadata)) for version in versions]

@@ -1,0 +1,108 @@
+"""Calls to other regions on behalf of a client request, and quorums of such calls."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from rucket.model.errors import OperatingError, RegionUnreachableError
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Sequence
+
+    from rucket.ports.regions import OtherRegion
+    from rucket.ports.tasks import Promise, Tasks
+
+T = TypeVar("T")
+
+_PENDING_CALLS_MAX: Final = 4096
+
+
+class Peer:
+    """Another region, with thread pools of its own, so that it cannot block other work.
+
+    A forwarded request can wait for a conditional write, and a conditional write waits for
+    messages. With one shared pool, two busy regions could fill their pools with calls that wait for
+    each other. Each of the three levels therefore has a separate pool.
+
+    Attributes:
+        messages: runs calls that the other region completes without calling any region.
+        decisions: runs conditional writes that the other region commits.
+        requests: runs forwarded client requests.
+    """
+
+    def __init__(
+        self, region: OtherRegion, messages: Tasks, decisions: Tasks, requests: Tasks
+    ) -> None:
+        self.name = region.name
+        self.region = region
+        self.messages = messages
+        self.decisions = decisions
+        self.requests = requests
+        self._pending_count = 0
+
+    async def call(
+        self, pool: Tasks, timeout_s: float, work: Callable[..., T], *arguments: Any
+    ) -> T:
+        """Run a blocking call to the region in one of its pools.
+
+        Raises:
+            RegionUnreachableError: the call timed out, and may still take effect. Also raised
+                without a call if too many earlier calls are pending.
+        """
+        if self._pending_count >= _PENDING_CALLS_MAX:
+            raise RegionUnreachableError(f"too many calls to region {self.name} are pending")
+        result: Promise[T] = pool.promise()
+
+        async def run() -> None:
+            # A thread cannot be cancelled, so a call counts as pending even after its timeout.
+            try:
+                result.set_result(await pool.run_blocking(work, *arguments))
+            except Exception as error:  # noqa: BLE001 -- raised in the caller
+                result.set_exception(error)
+            finally:
+                self._pending_count -= 1
+
+        self._pending_count += 1
+        pool.spawn(run(), "call region")
+        try:
+            return await pool.within(timeout_s, result)
+        except TimeoutError as error:
+            message = f"region {self.name} did not respond within {timeout_s:g} s"
+            raise RegionUnreachableError(message) from error
+
+
+def majority_of(peers: Sequence[Peer]) -> int:
+    """Return how many other regions form a majority together with this region."""
+    return (len(peers) + 1) // 2
+
+
+async def reach_quorum(
+    tasks: Tasks,
+    peers: Sequence[Peer],
+    needed: int,
+    work: Callable[[Peer], Awaitable[bool]],
+    timeout_s: float,
+) -> bool:
+    """Run `work` for all peers at once, and return whether `needed` of them succeeded in time.
+
+    An `OperatingError` counts as a failure. Work that is unfinished on return keeps running.
+    """
+    if needed <= 0 or not peers:
+        return needed <= 0
+    reached: Promise[bool] = tasks.promise()
+    results: list[bool] = []
+
+    async def run(peer: Peer) -> None:
+        try:
+            results.append(await work(peer))
+        except OperatingError:
+            results.append(False)
+        if sum(results) >= needed or len(results) == len(peers):
+            reached.set_result(sum(results) >= needed)
+
+    for peer in peers:
+        tasks.spawn(run(peer), "region quorum")
+    try:
+        return await tasks.within(timeout_s, reached)
+    except TimeoutError:
+        return False

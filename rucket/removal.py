@@ -1,4 +1,4 @@
-"""The only module that deletes stored blob bytes.
+"""Deletes stored blob bytes. Only `rucket.cluster.surplus_removal` deletes any others.
 
 Each function handles one reason for a removal and documents why that removal is safe. An unknown
 outcome is never a reason. `tests/test_blob_removal.py` fails on any other call that deletes or

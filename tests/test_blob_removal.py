@@ -1,4 +1,4 @@
-"""Only `rucket/removal.py` deletes blob bytes.
+"""Only `rucket/removal.py` and `rucket/cluster/surplus_removal.py` delete blob bytes.
 
 The check is syntactic. It finds every use of a method that can delete or replace a blob, a segment
 or a file, whether the method is called or passed on, and compares it with the lists below. If it
@@ -41,8 +41,10 @@ _IMPLEMENTATIONS = {
 """The functions that implement the guarded methods."""
 
 _EXCEPTIONS = {
-    # A writer removes the file that it has just created, or replaces a file atomically.
-    "store/blobs/file_blobs.py": {"abort", "_link_replacing"},
+    # A writer removes the file that it has just created, or replaces a damaged file atomically.
+    "store/blobs/file_blobs.py": {"abort", "_link_unless_intact"},
+    # The only deletion of a live blob's bytes. It needs a census, which is in a higher layer.
+    "cluster/surplus_removal.py": {"_delete"},
     # The file is renamed into the quarantine and keeps its bytes.
     "store/blobs/quarantine.py": {"_move", "isolate"},
     # Relocation maps are replaced atomically.
@@ -51,10 +53,6 @@ _EXCEPTIONS = {
     "daemon/backup.py": {"copy_blob", "_remove_others"},
     "store/backups/directory_target.py": {"remove"},
 }
-
-_NOT_YET_ROUTED = frozenset(
-    {"cluster/coded_blobs.py", "cluster/excess_copies.py", "cluster/replica_repair.py"}
-)
 
 _WITHOUT_BLOB_FILES = (
     "cluster/cluster_memory.py",
@@ -142,7 +140,7 @@ def test_no_other_module_deletes_blob_bytes() -> None:
     found = [
         f"rucket/{name}: {function}() uses {text}"
         for name, module in _modules().items()
-        if name != _REMOVAL and name not in _NOT_YET_ROUTED
+        if name != _REMOVAL
         for function, text in _deletions(name, module)
         if function not in _IMPLEMENTATIONS.get(name, set()) | _EXCEPTIONS.get(name, set())
     ]

@@ -118,7 +118,7 @@ tests:
       - {series: 'rucket_cluster_clock_deviation_seconds{region="us", node="u", exported_node="v"}', values: "0.01x59 -2x129 0.01x79"}
       - {series: 'rucket_cluster_refused_connections_total{region="us", node="u", reason="secret"}', values: "0x59 1+1x129 130x79"}
       - {series: 'rucket_repair_missing_blobs{region="us", node="u"}', values: "0x59 7x129 0x79"}
-      - {series: 'rucket_repair_lost_blobs_total{region="us", node="u"}', values: "0x59 1+1x129 130x79"}
+      - {series: 'rucket_repair_unrecoverable_blobs{region="us", node="u"}', values: "0x59 2x129 0x79"}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 59m

@@ -19,9 +19,10 @@ from rucket.cluster.placement import LEVELS, parse_location
 from rucket.model.records import NodeState
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Callable, Collection, Mapping, Sequence
 
     from rucket.model.records import ClusterNode
+    from rucket.ports.cluster import NodeReport
 
 FILL_MARGIN: Final = 0.05
 """So far below its bound the others' fill level has to be before a node is taken for out: what is
@@ -57,6 +58,18 @@ class Absences:
         """Takes note of the nodes that are away now."""
         self._since_s = {name: self._since_s.get(name, now_s) for name in away}
 
+    def defer_awaited(self, nodes: Sequence[ClusterNode], now_s: float, now_ms: int) -> None:
+        """Restarts the timers of nodes whose whole zone is down, or that are in maintenance.
+
+        Each such node gets a full grace period when the reason to wait for it ends. The nodes of a
+        returning zone never start at the same moment.
+        """
+        members = _placed(nodes)
+        for node in members:
+            is_awaited = node.maintenance_until_ms > now_ms or self._is_place_away(node, members)
+            if is_awaited and node.name in self._since_s:
+                self._since_s[node.name] = now_s
+
     def forget(self) -> None:
         """This node is cut off itself, and knows nothing of others."""
         self._since_s = {}
@@ -74,6 +87,7 @@ class Absences:
         fill: float | None,
         now_s: float,
         now_ms: int,
+        is_confirmed: Callable[[str], bool] = lambda _: True,
     ) -> OutChange | None:
         """The next change of a node's state; None if none is due.
 
@@ -82,8 +96,9 @@ class Absences:
             fill: how full those are that aren't away, from 0 to 1; None if that isn't known.
             now_s: as for `see`.
             now_ms: Unix milliseconds.
+            is_confirmed: whether other nodes agree that a node is down.
         """
-        members = [node for node in nodes if node.state is NodeState.MEMBER and node.weight > 0]
+        members = _placed(nodes)
         for node in members:
             if node.is_out and (why := self._why_it_counts(node, fill, now_ms)):
                 return OutChange(node.name, is_out=False, why=why)
@@ -97,11 +112,12 @@ class Absences:
             if now_s - self._since_s.get(node.name, now_s) >= self._out_after_s
             and node.maintenance_until_ms <= now_ms
             and not self._is_place_away(node, members)
+            and is_confirmed(node.name)
         ]
         if not due:
             return None
         first = min(due, key=lambda node: (self._since_s[node.name], node.name))
-        why = f"it has been unreachable for {now_s - self._since_s[first.name]:.0f} s"
+        why = f"it has been unavailable for {now_s - self._since_s[first.name]:.0f} s"
         return OutChange(first.name, is_out=True, why=why)
 
     def _why_it_counts(self, node: ClusterNode, fill: float | None, now_ms: int) -> str:
@@ -122,6 +138,30 @@ class Absences:
             if len(there) > 1 and all(name in self._since_s for name in there):
                 return True
         return False
+
+
+def is_confirmed_down(
+    name: str, reports: Mapping[str, NodeReport | None], voices: Collection[str]
+) -> bool:
+    """Whether a majority of the live nodes agrees with the leader that a node is down.
+
+    A leader with a faulty link to the other nodes would otherwise mark healthy nodes as out.
+
+    Args:
+        reports: of the other nodes that responded. A node of an earlier release has no report, and
+            is assumed to agree.
+        voices: the nodes that the leader reaches by either port, including the leader.
+    """
+    agreeing = [
+        peer
+        for peer, report in reports.items()
+        if peer != name and (report is None or name in report.down)
+    ]
+    return 2 * (1 + len(agreeing)) > len({*voices, *reports} - {name})
+
+
+def _placed(nodes: Sequence[ClusterNode]) -> list[ClusterNode]:
+    return [node for node in nodes if node.state is NodeState.MEMBER and node.weight > 0]
 
 
 def _place_of(node: ClusterNode, level: str) -> tuple[str, ...]:

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from typing_extensions import override
 
+from rucket import removal
 from rucket.cluster.copy_readers import UNREADABLE
 from rucket.cluster.erasure import HEADER_SIZE_BYTES, STRIPE_SIZE_BYTES, Coder
 from rucket.cluster.write_quorum import WriteQuorum
@@ -124,7 +125,7 @@ class FragmentWriters(BlobWriter):
             self._own_writer.finish()
         if not self._quorum.wait():
             self._quorum.give_up()
-            self._own.delete(self._id)
+            removal.remove_unpublished(self._own, [self._id])
             raise WriteQuorumError(self._needed_count, self._coder.profile.fragment_count)
         self._is_finished = True
         return self._id

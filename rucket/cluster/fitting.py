@@ -1,24 +1,23 @@
-"""Blobs with more fragments than there are nodes, as after nodes have left, or with too many in one
-failure domain: they survive the loss of fewer nodes than they should.
+"""Decides which erasure-coded blobs no longer fit the nodes, and must be re-encoded.
 
-A node that is out may come back with its fragments, and writing anew moves everything: meanwhile
-that is done only where fewer others could still be lost than of what is copied, and fewer than
-`LOSSES_BORNE`.
+A blob does not fit if it has more fragments than there are nodes, or too many fragments in one
+failure domain. It then tolerates fewer failures than it should.
+
+A node that is out may return with its fragments, and re-encoding moves all data. While a node is
+out, a blob is therefore re-encoded only if it can no longer tolerate the loss of `LOSSES_BORNE`
+nodes, or the loss of a failure domain.
 """
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+from rucket.cluster.census import full_spare, take_census
 from rucket.cluster.erasure import Profile
-from rucket.cluster.replica_repair import full_spare
-from rucket.model.errors import CorruptionError, DeviceError
+from rucket.cluster.members import holders_of
 from rucket.store.blobs.blob_ids import BlobKind, coding_of
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from rucket.cluster.members import Members
     from rucket.model.names import BlobId
     from rucket.ports.copies import CopyStore
@@ -55,29 +54,15 @@ class FitOfBlobs:
             return False
         fits_again = members.full_map.fits(Profile(*coding))
         wanted = min(LOSSES_BORNE, members.map.policy.copy_count - 1)
-        return not fits_again or len(members.map.nodes) - coding[0] < wanted
+        if not fits_again or len(members.map.nodes) - coding[0] < wanted:
+            return True
+        return (members.map.domain_spare_count(Profile(*coding)) or 0) < 0
 
     def is_as_safe(self, blob_id: BlobId, other_id: BlobId) -> bool:
         """See `Fit.is_as_safe`."""
-        spare, other_spare = self._spare_counts([blob_id, other_id])
-        return spare >= min(other_spare, full_spare(blob_id, self._members.map.policy.copy_count))
-
-    def _spare_counts(self, blob_ids: Sequence[BlobId]) -> list[int]:
-        """How many nodes may be lost before each blob is, by what those say that answer."""
-        codings = [coding_of(blob_id) for blob_id in blob_ids]
-        counts = [-1 if coding is None else -coding[0] for coding in codings]
-        sizes = [[0 if self._is_here(blob_id) else None for blob_id in blob_ids]]
-        for member in self._members.others:
-            with suppress(DeviceError):
-                sizes.append(member.sizes(blob_ids))
-        for held in sizes:
-            for place, size_bytes in enumerate(held):
-                counts[place] += size_bytes is not None
-        return counts
-
-    def _is_here(self, blob_id: BlobId) -> bool:
-        try:
-            self._own.open(blob_id).close()
-        except (CorruptionError, DeviceError, FileNotFoundError):
-            return False
-        return True
+        members = self._members
+        new, old = take_census(self._own, members, [blob_id, other_id])
+        # A holder that did not respond probably still has its part of the old blob.
+        unconfirmed = old.unreachable.intersection(holders_of(members.map, other_id))
+        target = full_spare(blob_id, members.map.policy.copy_count)
+        return new.spare_count >= min(old.spare_count + len(unconfirmed), target)

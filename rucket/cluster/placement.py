@@ -21,12 +21,15 @@ from __future__ import annotations
 import enum
 import itertools
 import re
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from typing import TYPE_CHECKING, Final, NamedTuple
+
+import msgspec
 
 from rucket.cluster.erasure import profile_for, profile_within
 from rucket.cluster.flat_spread import FlatSpread
 from rucket.cluster.nested_spread import NestedSpread
+from rucket.model.crc32c import crc32c
 from rucket.model.records import NodeState
 
 if TYPE_CHECKING:
@@ -155,6 +158,12 @@ class ClusterMap:
     def _identity(self) -> object:
         return self.policy, self.nodes
 
+    @cached_property
+    def fingerprint(self) -> int:
+        """A number that is equal on all nodes that place blobs in the same way."""
+        nodes = [(node.name, node.location, node.weight) for node in self.nodes]
+        return crc32c(msgspec.json.encode([self.policy, nodes]))
+
     def with_nodes(self, nodes: Iterable[ClusterNode]) -> ClusterMap:
         """The same for other nodes."""
         return ClusterMap(nodes, self.policy)
@@ -194,9 +203,23 @@ class ClusterMap:
             return True
         return self._spread.largest_share(profile.fragment_count) <= profile.parity_count
 
+    def domain_spare_count(self, profile: Profile) -> int | None:
+        """How many spare fragments remain after the loss of the largest failure domain.
+
+        The result is negative if that loss makes a blob unreadable, and None as long as the cluster
+        has not agreed on a policy.
+        """
+        if isinstance(self._spread, FlatSpread):
+            return None
+        placed_count = min(profile.fragment_count, len(self.nodes))
+        return placed_count - self._spread.largest_share(placed_count) - profile.data_count
+
     def fragment_holders(self, blob_id: BlobId, count: int) -> Sequence[str]:
-        """For each of `count` fragments of a blob the node that should have it; empty for those
-        that there are too few nodes for.
+        """The nodes that should each hold one of the `count` fragments of a blob.
+
+        A node's position is the fragment number that it gets for a new blob. A node keeps its
+        fragment if its position changes (`rucket.cluster.fragment_plan`). If there are too few
+        nodes, some names are empty.
         """
         return self._assigned(group_of(blob_id), count)
 

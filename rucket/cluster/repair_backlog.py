@@ -4,37 +4,46 @@ the nodes that have each blob, and those that should.
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from typing_extensions import override
 
-from rucket.cluster.coded_blobs import own_number
-from rucket.cluster.erasure import HEADER_SIZE_BYTES, Profile, coder_for
+from rucket.cluster.census import REPLICA, full_spare, required_count, take_census
+from rucket.cluster.erasure import Profile
+from rucket.cluster.fragment_plan import fragment_keepers, fragments_to_build
 from rucket.cluster.members import counted_nodes, holders_of
 from rucket.cluster.placement import GROUP_COUNT
-from rucket.model.errors import CorruptionError, DeviceError
+from rucket.model.errors import DeviceError
 from rucket.model.health import Health
-from rucket.ports.cluster import Holder, HolderState, LocatedBlob, NodeWork, RepairBacklog
+from rucket.ports.cluster import (
+    Backlog,
+    BlobRedundancy,
+    Holder,
+    HolderState,
+    LocatedBlob,
+    NodeWork,
+    RepairBacklog,
+)
 from rucket.store.blobs.blob_ids import coding_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Collection, Mapping, Sequence
 
+    from rucket.cluster.census import Census
     from rucket.cluster.members import Members
     from rucket.model.names import BlobId
     from rucket.model.records import ClusterNode
+    from rucket.ports.cluster import NodeReport
     from rucket.ports.copies import CopyStore, Member
 
 _SAMPLED_GROUPS = 512
-_COPY = 0
 
 
 class ClusterRepairBacklog(RepairBacklog):
     """The `RepairBacklog` port.
 
     Args:
-        own: what this one has to do. Blocks.
+        own: the report of this node. Blocks.
         absent: how much nodes lack that are away, by name. Blocks.
         store: the blobs of this node alone.
     """
@@ -42,7 +51,7 @@ class ClusterRepairBacklog(RepairBacklog):
     def __init__(
         self,
         members: Members,
-        own: Callable[[], NodeWork],
+        own: Callable[[], NodeReport],
         absent: Callable[[], Mapping[str, int]],
         store: CopyStore,
     ) -> None:
@@ -52,16 +61,47 @@ class ClusterRepairBacklog(RepairBacklog):
         self._store = store
 
     @override
-    def work(self) -> dict[str, NodeWork]:
-        found = {self._members.own: self._own()}
+    def work(self) -> dict[str, Backlog]:
+        found = {self._members.own: self._backlog(self._own())}
         for member in self._members.others:
             try:
-                found[member.name] = member.work()
+                found[member.name] = self._backlog_of(member)
             except DeviceError:
                 continue
-        absent = self._absent()
-        away = {name: NodeWork(count) for name, count in absent.items() if name not in found}
-        return found | away
+        return {name: Backlog(NodeWork(count)) for name, count in self._absent().items()} | found
+
+    def _backlog(self, report: NodeReport) -> Backlog:
+        return Backlog(report.work, report.counted_placement != self._members.map.fingerprint)
+
+    def _backlog_of(self, member: Member) -> Backlog:
+        report = member.report()
+        if report is not None:
+            return self._backlog(report)
+        work = member.work()
+        return Backlog(work, is_counting=work.unseen_records > 0)
+
+    @override
+    def redundancy(
+        self, blob_ids: Sequence[BlobId], nodes: Collection[str], excluded: Collection[str]
+    ) -> list[BlobRedundancy]:
+        members = self._members
+        # A node that was added a moment ago has no client yet.
+        unasked = set(nodes) - {members.own, *(member.name for member in members.others)}
+        copy_count = min(members.map.policy.copy_count, len(members.map.nodes))
+        return [
+            BlobRedundancy(
+                census.blob_id,
+                required_count=required,
+                target_count=required + full_spare(census.blob_id, copy_count),
+                present_count=census.count(),
+                remaining_count=census.count(without=excluded),
+                is_affected=not unreachable.union(census.numbers).isdisjoint(excluded),
+                unreachable=tuple(sorted(unreachable)),
+            )
+            for census in take_census(self._store, members, blob_ids, lambda name, _: name in nodes)
+            for required in [required_count(census.blob_id)]
+            for unreachable in [census.unreachable | unasked]
+        ]
 
     @override
     def health(self) -> dict[str, str]:
@@ -89,79 +129,45 @@ class ClusterRepairBacklog(RepairBacklog):
 
 def locate_blobs(members: Members, own: CopyStore, blob_ids: Sequence[BlobId]) -> list[LocatedBlob]:
     """Asks all nodes for some blobs. Blocks, for a bounded time for each node."""
-    found: dict[str, dict[BlobId, int]] = {members.own: _own_numbers(own, blob_ids)}
-    for member in members.others:
-        with suppress(DeviceError):
-            found[member.name] = _numbers_at(member, blob_ids)
-    return [_locate(members, found, blob_id) for blob_id in blob_ids]
+    return [_locate(members, census) for census in take_census(own, members, blob_ids)]
 
 
-def _own_numbers(own: CopyStore, blob_ids: Sequence[BlobId]) -> dict[BlobId, int]:
-    numbers: dict[BlobId, int] = {}
-    for blob_id in blob_ids:
-        coding = coding_of(blob_id)
-        with suppress(CorruptionError, DeviceError, FileNotFoundError):
-            if coding is None:
-                own.open(blob_id).close()
-                numbers[blob_id] = _COPY
-            elif (number := own_number(coder_for(Profile(*coding)), own, blob_id)) is not None:
-                numbers[blob_id] = number
-    return numbers
-
-
-def _numbers_at(member: Member, blob_ids: Sequence[BlobId]) -> dict[BlobId, int]:
-    """The blobs that a node has, each with the number of its fragment."""
-    numbers: dict[BlobId, int] = {}
-    for blob_id, size_bytes in zip(blob_ids, member.sizes(blob_ids), strict=True):
-        coding = coding_of(blob_id)
-        if size_bytes is None:
-            continue
-        if coding is None:
-            numbers[blob_id] = _COPY
-            continue
-        with suppress(CorruptionError, FileNotFoundError):
-            header = member.read(blob_id, 0, HEADER_SIZE_BYTES)
-            numbers[blob_id] = coder_for(Profile(*coding)).look_at(header).number
-    return numbers
-
-
-def _locate(members: Members, found: dict[str, dict[BlobId, int]], blob_id: BlobId) -> LocatedBlob:
+def _locate(members: Members, census: Census) -> LocatedBlob:
+    blob_id = census.blob_id
     coding, names = coding_of(blob_id), holders_of(members.map, blob_id)
-    if "" in names:
-        return LocatedBlob(blob_id.hex(), _kept_as(blob_id), _crowded(members, found, blob_id))
-    wanted = {name: number if coding else _COPY for number, name in enumerate(names)}
-    holders = []
-    for name, number in wanted.items():
-        state = HolderState.PRESENT
-        if name not in found:
-            state = HolderState.UNREACHABLE
-        elif found[name].get(blob_id) != number:
-            state = HolderState.MISSING
-        holders.append(Holder(name, state, number if coding else None))
-    for name, numbers in found.items():
-        has = numbers.get(blob_id)
-        if has is not None and wanted.get(name) != has:
-            holders.append(Holder(name, HolderState.SURPLUS, has if coding else None))
-    return LocatedBlob(blob_id.hex(), _kept_as(blob_id), tuple(holders))
-
-
-def _kept_as(blob_id: BlobId) -> str:
-    coding = coding_of(blob_id)
-    return "copies" if coding is None else str(Profile(*coding))
-
-
-def _crowded(
-    members: Members, found: Mapping[str, Mapping[BlobId, int]], blob_id: BlobId
-) -> tuple[Holder, ...]:
-    """Of a blob with fewer nodes than fragments, where each may have any: the nodes that are there,
-    and the numbers that aren't.
-    """
-    there = {
-        numbers[blob_id]: Holder(name, HolderState.PRESENT, numbers[blob_id])
-        for name, numbers in found.items()
-        if blob_id in numbers
-    }
-    count = len(holders_of(members.map, blob_id))
-    return tuple(
-        there.get(number) or Holder("", HolderState.MISSING, number) for number in range(count)
+    holders = (
+        _replica_holders(names, census) if coding is None else _fragment_holders(names, census)
     )
+    present = {holder.node for holder in holders if holder.state is HolderState.PRESENT}
+    holders += [
+        Holder(name, HolderState.SURPLUS, None if number == REPLICA else number)
+        for name, number in census.numbers.items()
+        if name not in present
+    ]
+    kept_as = "copies" if coding is None else str(Profile(*coding))
+    return LocatedBlob(blob_id.hex(), kept_as, tuple(holders))
+
+
+def _replica_holders(names: Sequence[str], census: Census) -> list[Holder]:
+    return [
+        Holder(name, HolderState.PRESENT if name in census.numbers else _absence(name, census))
+        for name in names
+    ]
+
+
+def _fragment_holders(names: Sequence[str], census: Census) -> list[Holder]:
+    """For each fragment number, the node that holds it or will build it."""
+    keepers = fragment_keepers(names, census)
+    if "" in names:  # Until the blob is re-encoded, it needs the fragments on leaving nodes too.
+        keepers = {number: name for name, number in census.numbers.items()} | keepers
+    builders = {number: name for name, number in fragments_to_build(names, census).items()}
+    return [
+        Holder(keepers[number], HolderState.PRESENT, number)
+        if number in keepers
+        else Holder(builders.get(number, ""), _absence(builders.get(number, ""), census), number)
+        for number in range(len(names))
+    ]
+
+
+def _absence(name: str, census: Census) -> HolderState:
+    return HolderState.UNREACHABLE if name in census.unreachable else HolderState.MISSING

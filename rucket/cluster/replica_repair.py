@@ -1,22 +1,24 @@
-"""Replica repair: a node fetches the replicas and fragments that it lacks, since it was away or has
-lost them.
+"""Replica repair: a node fetches the replicas and builds the fragments that it lacks.
 
 ::
 
-    cursor ──> log tail ──> blobs that commands name ──some seconds old, and not here──> missing
-    all blobs that rows name ──not listed here──────────────────────────────────────────> missing
-    the scrubber has found one damaged ──────────────────────────────────────────────────> missing
-    missing ── who has it? ──> fetched, verified, synced ── does no row name it any more? removed
-                └── nobody, for long ──> said, and counted
+    log tail: new blobs that have not arrived after some seconds ──┐
+    comparison: referenced blobs that are not stored here ─────────┤
+    scrubber: damaged blobs ───────────────────────────────────────┼──> missing
+    census: a fragment whose number another holder keeps ──────────┘
+    missing ── census of all nodes ──> fetched or rebuilt, verified, synced
+                 └── too few fragments for a while ──> reported as lost
 
-The log says exactly what was missed, as long as it reaches back. What it can't say, as after a
-device was replaced, a blob was put into quarantine, or the log was let go, a comparison of all that
-rows name with all that is here finds; there is one after each start, and then every
-`COMPARISON_INTERVAL_S`. The cursor stays before the first command with a blob that is still
-missing, so that a restart goes on there. What a node that is away alone has waits for it.
+The log shows exactly what a node has missed, as far as the log reaches back. A comparison of all
+references with all stored blobs finds the rest. A comparison runs after each start, after a
+placement change, after the loss of a device, and every `COMPARISON_INTERVAL_S`. The cursor stays
+before the first command whose blob is still missing, so that a restart continues there.
 
-Steps are bounded, and say what they cost: `rucket.jobs.compaction.PacedCompaction` takes care of
-the pace.
+Repair only adds files. A node keeps its fragment when the placement changes
+(`rucket.cluster.fragment_plan`), and gives up only a confirmed duplicate.
+
+Each step is bounded and returns its cost, by which `rucket.jobs.compaction.PacedCompaction` limits
+the rate.
 """
 
 from __future__ import annotations
@@ -24,15 +26,23 @@ from __future__ import annotations
 import itertools
 import logging
 from collections import deque
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rucket.cluster.coded_blobs import Fragments, own_number
-from rucket.cluster.erasure import HEADER_SIZE_BYTES, Profile, coder_for
+from rucket.cluster.blob_fetching import BlobFetcher, is_small_replica
+from rucket.cluster.census import (
+    BLOBS_PER_CENSUS,
+    REPLICA,
+    full_spare,
+    required_count,
+    stored_number,
+    take_census,
+)
+from rucket.cluster.fragment_plan import fragments_to_build
+from rucket.cluster.lost_blobs import LostBlobs
 from rucket.cluster.members import holders_of
-from rucket.model.copy_messages import IDS_PER_REQUEST_MAX
-from rucket.model.errors import CorruptionError, DeviceError, LogPositionLostError
+from rucket.cluster.surplus_removal import SurplusRemoval
+from rucket.model.errors import CorruptionError, LogPositionLostError
 from rucket.model.hlc import physical_ms_of
 from rucket.model.names import BlobId
 from rucket.state.commands import (
@@ -48,13 +58,14 @@ from rucket.store.blobs.blob_ids import coding_of
 from rucket.store.blobs.passes import Passes
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+    from collections.abc import Callable, Generator, Iterator, Sequence
 
+    from rucket.cluster.census import Census
     from rucket.cluster.members import Members
     from rucket.model.records import Extent
     from rucket.observe.repair_metrics import RepairMetrics
     from rucket.ports.clock import Clock
-    from rucket.ports.copies import CopyStore, Member
+    from rucket.ports.copies import CopyStore
     from rucket.ports.index import IndexReader
     from rucket.ports.log import LogEntry
     from rucket.store.log_cursors import LogCursors
@@ -64,20 +75,19 @@ if TYPE_CHECKING:
     """The ids that rows name among those that begin with some bytes, in order."""
 
 CURSOR_NAME: Final = "copies"
-PIECE_SIZE_BYTES: Final = 1024 * 1024
 TOGETHER_MAX: Final = 16
 """So many small blobs are fetched at once."""
 
 COMPARISON_INTERVAL_S: Final = 24 * 60 * 60.0
 
 RETRY_S: Final = 10 * 60.0
-"""After that, what was given up for others is looked for again."""
+"""The shortest time between comparisons that repeat an inconclusive one."""
 
 ON_ITS_WAY_MS: Final = 10_000
 """A blob may come so long after its command; then it isn't fetched."""
 
-LOST_AFTER_S: Final = 10 * 60.0
-"""An index that is being brought up to date names what was deleted since; not for so long."""
+LOST_AFTER_S: Final = 30.0
+"""A blob is reported as lost after this time, because the index may not show its deletion yet."""
 
 MISSING_MAX: Final = 10_000
 NOTED_MAX: Final = 100_000
@@ -87,7 +97,6 @@ _SAVE_INTERVAL_S: Final = 1.0
 _READ_SIZE_BYTES: Final = 1024 * 1024
 _IDS_PER_LIST: Final = 4000
 _LOOK_COST_BYTES: Final = 4096
-_PATIENCE_S: Final = 1.0
 
 _logger = logging.getLogger(__name__)
 
@@ -99,6 +108,7 @@ class RepairPorts:
     Attributes:
         own: the blobs of this node alone.
         index: for this use alone.
+        is_current: see `SurplusRemoval`.
     """
 
     own: CopyStore
@@ -109,6 +119,7 @@ class RepairPorts:
     named_blobs: NamedBlobs
     observer: RepairMetrics
     clock: Clock
+    is_current: Callable[[], bool] = lambda: True
 
 
 @dataclass(slots=True)
@@ -119,7 +130,7 @@ class _Wanted:
         sequence_number: of the command that named it; 0 if a comparison has found it.
         due_s: when it has had the time to come by itself.
         size_bytes: of it, or of what is used of it; 0 if it isn't known yet.
-        lacked_since_s: since when no node has it; None while one may.
+        lacked_since_s: since when the blob has been unrecoverable, or None.
     """
 
     blob_id: BlobId
@@ -146,6 +157,17 @@ class ReplicaRepairer:
         self._has_compared_all = False
         self._saved_position = -1
         self._saved_s = float("-inf")
+        self._has_read_log = self._has_dropped = False
+        self._lost_devices: frozenset[int] = frozenset()
+        self._unverified: list[BlobId] = []
+        self._has_unverified = False
+        self._is_inconclusive = False
+        self._away: set[str] = set()
+        self._fetcher = BlobFetcher(ports.own, ports.members, self._is_named)
+        self._removal = SurplusRemoval(ports.own, ports.members, ports.clock, ports.is_current)
+        self._lost = LostBlobs(
+            ports.own, ports.members, self._is_named, ports.observer, ports.clock
+        )
         self._passes = Passes(self._pass)
 
     def replace(self, blob_id: BlobId) -> None:
@@ -169,28 +191,50 @@ class ReplicaRepairer:
 
     def _pass(self) -> Iterator[int]:
         """Looks at what is new, and fetches what can be."""
-        if self._compared_map != self._ports.members.map:  # others should be here now
-            self._compared_map = self._ports.members.map
-            self._compare_anew()
-        self._read_log()
+        is_current = self._ports.is_current()
+        self._follow_changes(is_current=is_current)
+        is_at_end = self._read_log()
         while self._taken_away:
             blob_id = self._taken_away.popleft()
             self._missing.setdefault(blob_id, _Wanted(blob_id))
         yield from self._take_noted()
+        self._has_read_log = is_current and is_at_end
         yield from self._compare()
+        self._verify_fragments()
+        self._tell()
         if self._missing:
             yield from self._fetch_missing()
-        self._tell()
+            self._tell()
         self._save_cursor()
+        yield from self._lost.review(self._ports.index, self.replace)
+
+    def _follow_changes(self, *, is_current: bool) -> None:
+        """Starts a comparison if the placement or the devices have changed."""
+        members = self._ports.members
+        self._removal.is_settled()
+        lost_devices = self._ports.own.lost_devices()
+        if self._compared_map is not members.map or self._lost_devices != lost_devices:
+            self._compared_map, self._lost_devices = members.map, lost_devices
+            self._compare_anew()
+            self._is_inconclusive = True
+            self._tell()
+        # A node that was out of contact may have built the same fragment number as this node.
+        away = {member.name for member in members.others if member.is_away}
+        if self._away - away or not is_current:
+            self._is_inconclusive = True
+        self._away = away
 
     def _tell(self) -> None:
         size_bytes = sum(each.size_bytes for each in self._missing.values())
-        self._ports.observer.is_missing(len(self._missing), size_bytes)
+        is_counted = self._has_compared_all and self._has_read_log
+        is_counted = is_counted and not self._has_dropped and len(self._missing) < MISSING_MAX
+        placement = self._compared_map.fingerprint if is_counted else None
+        self._ports.observer.is_missing(len(self._missing), size_bytes, placement)
 
     # --- what the log names
 
-    def _read_log(self) -> None:
-        """Notes the blobs of some commands."""
+    def _read_log(self) -> bool:
+        """Notes the blobs of some commands. Returns whether it has read all applied commands."""
         with self._ports.index.snapshot() as snapshot:
             applied, _ = applied_position(snapshot)
         if self._position is None:
@@ -209,6 +253,7 @@ class ReplicaRepairer:
             self._compare_anew()
         # Until all is compared, something may be missing unnoticed.
         self._ports.observer.is_behind_by(applied - self._position + (not self._has_compared_all))
+        return applied == self._position
 
     def _compare_anew(self) -> None:
         self._comparison, self._compared_s = None, float("-inf")
@@ -248,34 +293,48 @@ class ReplicaRepairer:
         while self._noted and self._noted[0].due_s <= now_s:
             if len(self._missing) >= MISSING_MAX:
                 return
-            blob_id = self._noted[0].blob_id
-            if self._ports.members.is_kept_here(blob_id) and not self._is_here(blob_id):
-                self._missing[blob_id] = self._noted[0]
+            if self._ports.members.is_kept_here(self._noted[0].blob_id):
+                self._inspect(self._noted[0])
             self._noted.popleft()
             yield _LOOK_COST_BYTES
 
-    def _is_here(self, blob_id: BlobId) -> bool:
-        """Whether there is a copy, or the fragment that should be here, or will be one again when
-        its device is.
-        """
-        coding = coding_of(blob_id)
-        try:
-            if coding is not None:
-                return self._is_fragment_here(blob_id, Profile(*coding))
-            self._ports.own.open(blob_id).close()
-        except (CorruptionError, FileNotFoundError):
-            return False
-        except DeviceError:
-            pass
-        return True
+    def _inspect(self, wanted: _Wanted) -> None:
+        """Records a blob as missing, or queues its fragment for a census if that is necessary."""
+        blob_id = wanted.blob_id
+        number = stored_number(self._ports.own, blob_id)
+        if number is None:
+            self._missing[blob_id] = wanted
+        elif number != REPLICA and self._needs_census(blob_id, number):
+            self._has_unverified = True
+            self._unverified.append(blob_id)
+            if len(self._unverified) >= BLOBS_PER_CENSUS:
+                self._verify_fragments()
 
-    def _is_fragment_here(self, blob_id: BlobId, profile: Profile) -> bool:
-        """Any one will do while there are fewer nodes than fragments, until all is written anew: if
-        nodes exchanged theirs, several would have the same meanwhile.
+    def _needs_census(self, blob_id: BlobId, number: int) -> bool:
+        """Whether this node's fragment may be a duplicate, or one of too few.
+
+        A fragment with the number of this node's position is never the duplicate.
         """
-        number = own_number(coder_for(profile), self._ports.own, blob_id)
-        holders = self._ports.members.map.fragment_holders(blob_id, profile.fragment_count)
-        return number is not None and ("" in holders or holders[number] == self._ports.members.own)
+        holders = holders_of(self._ports.members.map, blob_id)
+        is_too_few = sum(map(bool, holders)) < required_count(blob_id)
+        return holders[number] != self._ports.members.own or is_too_few
+
+    def _verify_fragments(self) -> None:
+        """Records the queued fragments as missing if they are duplicates, or their blob is lost."""
+        members, blob_ids, self._unverified = self._ports.members, self._unverified, []
+        for census in take_census(self._ports.own, members, blob_ids, self._is_holder):
+            if census.unreachable - self._away:
+                self._is_inconclusive = True
+            if self._number_to_build(census) is not None or census.is_lost:
+                self._missing.setdefault(census.blob_id, _Wanted(census.blob_id))
+
+    def _is_holder(self, name: str, blob_id: BlobId) -> bool:
+        return name in holders_of(self._ports.members.map, blob_id)
+
+    def _number_to_build(self, census: Census) -> int | None:
+        members = self._ports.members
+        holders = holders_of(members.map, census.blob_id)
+        return fragments_to_build(holders, census).get(members.own)
 
     def _is_named(self, blob_id: BlobId) -> bool:
         return any(True for _ in self._ports.named_blobs(blob_id))
@@ -286,8 +345,13 @@ class ReplicaRepairer:
         """Goes on comparing, as long as there is room for what is missing."""
         now_s = self._ports.clock.monotonic_s()
         if self._comparison is None:
-            if now_s - self._compared_s < COMPARISON_INTERVAL_S:
+            is_repeated = self._is_inconclusive and self._has_unverified
+            if now_s - self._compared_s < (RETRY_S if is_repeated else COMPARISON_INTERVAL_S):
                 return
+            # The comparison that follows a change is repeated once, when all nodes know the change.
+            self._is_inconclusive = self._is_inconclusive and not self._has_compared_all
+            if self._has_dropped:
+                self._has_compared_all = self._has_dropped = False
             self._comparison, self._compared_s = self._find_by_danger(), now_s
         while len(self._missing) < MISSING_MAX:
             try:
@@ -299,8 +363,8 @@ class ReplicaRepairer:
             except BaseException:
                 self._comparison, self._compared_s = None, float("-inf")
                 raise
-            if blob_id is not None and blob_id not in self._missing and not self._is_here(blob_id):
-                self._missing[blob_id] = _Wanted(blob_id)
+            if blob_id is not None and blob_id not in self._missing:
+                self._inspect(_Wanted(blob_id))
             yield _LOOK_COST_BYTES
 
     def _find_by_danger(self) -> Iterator[BlobId | None]:
@@ -316,8 +380,8 @@ class ReplicaRepairer:
         yield from self._find_unlisted(lambda _: True)
 
     def _find_unlisted(self, is_looked_for: Callable[[BlobId], bool]) -> Iterator[BlobId | None]:
-        """Referenced blobs that belong here and aren't listed, and all fragments, which may have
-        the wrong number; None now and then, where there is nothing. Both lists are in order.
+        """Referenced blobs that belong here and aren't listed, and all fragments, which may be
+        duplicates; None now and then, where there is nothing. Both lists are in order.
         """
         prefixes = (bytes([first]) for first in range(256))
         every = (BlobId(each) for prefix in prefixes for each in self._ports.named_blobs(prefix))
@@ -343,214 +407,102 @@ class ReplicaRepairer:
         """
         missing_count = len(self._missing)
         all_missing = list(self._missing.values())
-        for start in range(0, len(all_missing), IDS_PER_REQUEST_MAX):
-            some = all_missing[start : start + IDS_PER_REQUEST_MAX]
-            holders, is_sure = self._find_holders(some)
+        for start in range(0, len(all_missing), BLOBS_PER_CENSUS):
+            some = [each.blob_id for each in all_missing[start : start + BLOBS_PER_CENSUS]]
+            censuses = take_census(self._ports.own, self._ports.members, some)
+            for census in censuses:
+                wanted = self._missing[census.blob_id]
+                wanted.size_bytes = census.size_bytes or wanted.size_bytes
             self._tell()
-            spare = {each.blob_id: _spare_count(each.blob_id, holders) for each in some}
-            some.sort(key=lambda each: (spare[each.blob_id], not _is_small(each, holders)))
-            together: list[_Wanted] = []
-            for wanted in some:
-                if not self._is_to_be_fetched(wanted.blob_id, spare[wanted.blob_id]):
-                    continue
-                is_small = _is_small(wanted, holders)
+            censuses.sort(key=lambda each: (each.spare_count, not is_small_replica(each)))
+            together: list[Census] = []
+            for census in filter(self._is_to_be_fetched, censuses):
+                is_small = is_small_replica(census)
                 if together and not (is_small and len(together) < TOGETHER_MAX):
-                    yield from self._fetch_together(together, holders)
+                    yield from self._fetch_together(together)
                     together = []
                 if is_small:
-                    together.append(wanted)
-                elif (yield from self._fetch_from_any(holders[wanted.blob_id], wanted)) or (
-                    is_sure and spare[wanted.blob_id] < 0 and self._is_lost(wanted)
-                ):
-                    del self._missing[wanted.blob_id]
-            yield from self._fetch_together(together, holders)
+                    together.append(census)
+                else:
+                    yield from self._fetch(census)
+            yield from self._fetch_together(together)
+            if self._compared_map is not self._ports.members.map:
+                return  # The next pass plans for the new placement.
         if MISSING_MAX <= missing_count == len(self._missing):
             self._missing.clear()
+            self._has_dropped = True
             self._compared_s = min(
                 self._compared_s, self._ports.clock.monotonic_s() - COMPARISON_INTERVAL_S + RETRY_S
             )
 
-    def _is_to_be_fetched(self, blob_id: BlobId, spare_count: int) -> bool:
-        """Whether it is now. What needn't be here is forgotten."""
-        members = self._ports.members
-        if not members.is_moving and spare_count >= full_spare(
-            blob_id, members.map.policy.copy_count
-        ):
+    def _is_to_be_fetched(self, census: Census) -> bool:
+        """Whether a blob can be repaired now. Forgets the blob if it needs no repair or is lost."""
+        members, blob_id = self._ports.members, census.blob_id
+        is_wanted = self._is_named(blob_id) and members.is_kept_here(blob_id)
+        if is_wanted and census.spare_count < 0:
+            self._note_unreadable(census)
             return False
-        if self._is_named(blob_id) and members.is_kept_here(blob_id) and not self._is_here(blob_id):
-            return True
-        del self._missing[blob_id]
-        return False
+        if not is_wanted or self._is_in_place(census):
+            del self._missing[blob_id]
+            return False
+        self._missing[blob_id].lacked_since_s = None
+        is_degraded = census.spare_count < full_spare(blob_id, members.map.policy.copy_count)
+        return members.own not in census.unreachable and (members.is_moving or is_degraded)
 
-    def _find_holders(self, some: Sequence[_Wanted]) -> tuple[dict[BlobId, list[Member]], bool]:
-        """The nodes that have each blob, and whether all were asked."""
-        holders: dict[BlobId, list[Member]] = {each.blob_id: [] for each in some}
-        is_sure = True
-        for member in self._ports.members.others:
-            try:
-                sizes = member.sizes(list(holders))
-            except DeviceError:
-                is_sure = False
-                continue
-            for wanted, size_bytes in zip(some, sizes, strict=True):
-                if size_bytes is not None:
-                    holders[wanted.blob_id].append(member)
-                    wanted.size_bytes = size_bytes
-        return holders, is_sure
+    def _is_in_place(self, census: Census) -> bool:
+        if coding_of(census.blob_id) is None:
+            return self._ports.members.own in census.numbers
+        return self._number_to_build(census) is None
 
-    def _is_lost(self, wanted: _Wanted) -> bool:
-        """Whether no node has had a blob for so long that none ever will."""
-        now_s = self._ports.clock.monotonic_s()
-        if wanted.lacked_since_s is None:
+    def _note_unreadable(self, census: Census) -> None:
+        wanted, now_s = self._missing[census.blob_id], self._ports.clock.monotonic_s()
+        if not (census.is_lost and self._ports.is_current()):
+            wanted.lacked_since_s = None
+        elif wanted.lacked_since_s is None:
             wanted.lacked_since_s = now_s
-        if now_s - wanted.lacked_since_s < LOST_AFTER_S:
-            return False
-        self._ports.observer.lost()
-        _logger.error("blob %s is LOST: no node of the cluster has a replica", wanted.blob_id.hex())
-        return True
+        elif now_s - wanted.lacked_since_s >= LOST_AFTER_S:
+            self._lost.add(census)
+            del self._missing[census.blob_id]
 
-    def _fetch_from_any(
-        self, holders: Sequence[Member], wanted: _Wanted
-    ) -> Generator[int, None, bool]:
-        coding = coding_of(wanted.blob_id)
-        if coding is not None:
-            return (yield from self._rebuild(holders, wanted, Profile(*coding)))
-        for member in holders:
-            if (yield from self._fetch(member, wanted)):
-                return True
-        return False
-
-    def _rebuild(
-        self, holders: Sequence[Member], wanted: _Wanted, profile: Profile
-    ) -> Generator[int, None, bool]:
-        """Makes the fragment that should be here of others; False where there are too few now. One
-        that is here already, and should be elsewhere, stays as long as it is needed. Where there
-        are fewer nodes than fragments, that is for good, and a node that lacks one makes one that
-        no other has.
-        """
-        blob_id, coder, own_name = wanted.blob_id, coder_for(profile), self._ports.members.own
-        names = holders_of(self._ports.members.map, blob_id)
-        number = names.index(own_name) if own_name in names else -1  # should be here
-        try:
-            taken = self._taken_numbers(holders, wanted, profile)
-        except DeviceError:
-            return False
-        own = own_number(coder, self._ports.own, blob_id)
-        is_needed = own is not None and own not in taken
-        if number < 0 or len(holders) - profile.data_count < is_needed:
-            return is_needed and bool(taken)
-        if number in taken and not is_needed:
-            number = min(set(range(profile.fragment_count)) - taken)
-        fragments = Fragments(blob_id, coder, None, wanted.size_bytes, holders)
-        writer = self._ports.own.take_copy(blob_id, wanted.size_bytes)
-        try:
-            for stripe in range(fragments.stripe_count):
-                try:
-                    pieces = fragments.pieces(stripe)
-                except (CorruptionError, DeviceError) as error:
-                    _logger.info(
-                        "blob %s: no fragment can be rebuilt now: %s", blob_id.hex(), error
-                    )
-                    writer.abort()
-                    return False
-                writer.write(coder.rebuild(pieces, number))
-                yield sum(map(len, pieces)) + _LOOK_COST_BYTES
-            writer.finish()
-        except BaseException:
-            writer.abort()
-            raise
-        self._keep_if_named(wanted)
-        return True
-
-    def _taken_numbers(
-        self, holders: Sequence[Member], wanted: _Wanted, profile: Profile
-    ) -> set[int]:
-        """The fragments that others have, where there are fewer nodes than fragments.
-
-        Raises:
-            DeviceError: one of them doesn't answer.
-        """
-        blob_id, coder = wanted.blob_id, coder_for(profile)
-        found: set[int] = set()
-        if "" in self._ports.members.map.fragment_holders(blob_id, profile.fragment_count):
-            for member in holders:
-                with suppress(CorruptionError, FileNotFoundError):
-                    found.add(coder.look_at(member.read(blob_id, 0, HEADER_SIZE_BYTES)).number)
-        return found
-
-    def _fetch_together(
-        self, some: Sequence[_Wanted], holders: Mapping[BlobId, Sequence[Member]]
-    ) -> Iterator[int]:
-        """Copies small blobs: all are asked for at once, of several nodes, and synced together.
-        Those that don't come are fetched one by one.
-        """
-        asked = []
-        for number, wanted in enumerate(some):
-            members = holders[wanted.blob_id]
-            member = members[number % len(members)]
-            asked.append(member.read_soon(wanted.blob_id, 0, wanted.size_bytes))
-        copies: list[tuple[BlobId, bytes]] = []
-        left: list[_Wanted] = []
-        for wanted, reading in zip(some, asked, strict=True):
-            data = None
-            try:
-                while data is None:
-                    data = reading.wait(_PATIENCE_S)
-            except (DeviceError, FileNotFoundError):
-                left.append(wanted)
+    def _fetch_together(self, censuses: Sequence[Census]) -> Iterator[int]:
+        stored = yield from self._fetcher.fetch_small(censuses)
+        for census in censuses:
+            if census in stored:
+                self._note_stored(census)
             else:
-                copies.append((wanted.blob_id, data))
-        if copies:
-            self._ports.own.take_copies(copies)
-            yield sum(len(data) + _LOOK_COST_BYTES for _, data in copies)
-        for wanted in some:
-            if wanted not in left:
-                self._keep_if_named(wanted)
-                del self._missing[wanted.blob_id]
-        for wanted in left:
-            if (yield from self._fetch_from_any(holders[wanted.blob_id], wanted)):
-                del self._missing[wanted.blob_id]
+                yield from self._fetch(census)
 
-    def _fetch(self, member: Member, wanted: _Wanted) -> Generator[int, None, bool]:
-        """Copies a blob; False if the node fails meanwhile."""
-        blob_id, size_bytes = wanted.blob_id, wanted.size_bytes
-        writer = self._ports.own.take_copy(blob_id, size_bytes)
-        try:
-            for offset in range(0, size_bytes, PIECE_SIZE_BYTES):
-                piece_size_bytes = min(PIECE_SIZE_BYTES, size_bytes - offset)
-                try:
-                    piece = member.read(blob_id, offset, piece_size_bytes)
-                except (DeviceError, FileNotFoundError) as error:
-                    _logger.info("blob %s: no replica can be fetched now: %s", blob_id.hex(), error)
-                    writer.abort()
-                    return False
-                writer.write(piece)
-                yield piece_size_bytes + _LOOK_COST_BYTES
-            writer.finish()
-        except BaseException:
-            writer.abort()
-            raise
-        self._keep_if_named(wanted)
-        return True
+    def _fetch(self, census: Census) -> Iterator[int]:
+        is_replica = coding_of(census.blob_id) is None
+        fetch = self._fetcher.fetch_replica if is_replica else self._build_fragment
+        if (yield from fetch(census)):
+            self._note_stored(census)
 
-    def _keep_if_named(self, wanted: _Wanted) -> None:
-        """Removes what was deleted meanwhile, maybe before the copy had its name."""
-        if self._is_named(wanted.blob_id):
-            self._ports.observer.fetched(wanted.size_bytes)
-        else:
-            self._ports.own.delete(wanted.blob_id)
+    def _build_fragment(self, census: Census) -> Generator[int, None, bool]:
+        """Builds a fragment that no other holder has.
 
+        A duplicate on this node is deleted only when its successor is complete.
+        """
+        members, blob_id = self._ports.members, census.blob_id
+        cluster_map, number = members.map, self._number_to_build(census)
+        has_duplicate = members.own in census.numbers
+        if number is None or (has_duplicate and not self._removal.is_settled()):
+            return False
 
-def _is_small(wanted: _Wanted, holders: Mapping[BlobId, Sequence[Member]]) -> bool:
-    """Whether a node has a copy that one question brings."""
-    is_copied = coding_of(wanted.blob_id) is None and bool(holders[wanted.blob_id])
-    return is_copied and 0 < wanted.size_bytes <= PIECE_SIZE_BYTES
+        def may_store() -> bool:
+            if members.map is not cluster_map:
+                return False
+            return not has_duplicate or self._removal.remove_duplicate(blob_id)
 
+        is_stored = yield from self._fetcher.build_fragment(census, number, may_store)
+        if is_stored and self._needs_census(blob_id, number):
+            # A holder with another view of the cluster may be building the same number.
+            self._has_unverified = self._is_inconclusive = True
+        return is_stored
 
-def _spare_count(blob_id: BlobId, holders: Mapping[BlobId, Sequence[Member]]) -> int:
-    """How many others may be lost before a blob is; below 0: it is."""
-    coding = coding_of(blob_id)
-    return len(holders[blob_id]) - (1 if coding is None else coding[0])
+    def _note_stored(self, census: Census) -> None:
+        self._ports.observer.fetched(census.size_bytes)
+        del self._missing[census.blob_id]
 
 
 def _named_by(entry: LogEntry, due_s: float) -> Iterator[_Wanted]:
@@ -572,9 +524,3 @@ def _named_by(entry: LogEntry, due_s: float) -> Iterator[_Wanted]:
     for extent in extents:
         blob_id = BlobId(extent.blob_id)
         yield _Wanted(blob_id, entry.sequence_number, due_s, extent.size_bytes)
-
-
-def full_spare(blob_id: BlobId, copy_count: int) -> int:
-    """That of a blob of which others have all that there should be."""
-    coding = coding_of(blob_id)
-    return copy_count - 1 if coding is None else coding[1]

@@ -87,8 +87,9 @@ class ClusterSettings(Section):
         dns_server: address and port of the DNS server to ask, in place of the system's.
         repair_max_bytes_per_s: rate at which this node fetches missing replicas and fragments at
             most.
-        out_after_s: time away after which a node is out: the others make its replicas and
-            fragments, until it is back. The same on all nodes.
+        out_after_s: time after which an unreachable node is marked out, so that the other nodes
+            rebuild its replicas and fragments. Also the time for which the cluster must be stable
+            before objects are re-encoded in more fragments. The same on all nodes.
         repair_fill_max: fill level of the other nodes, all devices together, above which no node is
             taken for out. The same on all nodes.
         location: failure domains of this node, as ``region=eu,zone=a,rack=7,host=h1`` or a part of

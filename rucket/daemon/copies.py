@@ -214,6 +214,7 @@ def build_replica_repair(
         named_blobs=partial(named_blobs, index),
         observer=metrics,
         clock=SystemClock(),
+        is_current=is_current,
     )
     excess = ExcessCopyRemover(
         ExcessCopyPorts(

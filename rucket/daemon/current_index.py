@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from rucket.model.errors import OperatingError
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rucket.service.gateway import Gateway
 
 LOOK_S: Final = 2.0
@@ -19,9 +21,15 @@ AGE_S_MAX: Final = 10.0
 
 
 class CurrentIndex:
-    """Asks again and again, for callers that can't wait for an answer."""
+    """Asks again and again, for callers that can't wait for an answer.
 
-    def __init__(self, gateway: Gateway) -> None:
+    Args:
+        refresh: called after each read barrier, to update whatever the callers derive from the
+            index. They would otherwise act on an old placement for a moment after a long pause.
+    """
+
+    def __init__(self, gateway: Gateway, refresh: Callable[[], None] = lambda: None) -> None:
+        self._refresh = refresh
         self._gateway = gateway
         self._seen_s = float("-inf")
 
@@ -37,6 +45,7 @@ class CurrentIndex:
             asked_s = self._gateway.clock.monotonic_s()
             try:
                 await tasks.within(PATIENCE_S, cluster.read_barrier())
+                self._refresh()
                 self._seen_s = asked_s
             except (OperatingError, TimeoutError):
                 pass  # it is out of date before long

@@ -378,7 +378,8 @@ def open_node_devices(
         marks,
         SystemRandom(),
         SystemClock(),
-        are_moved=any(known.was_drained for known in registry),
+        are_moved=any(known.was_drained for known in registry)
+        or any(number and blobs.files.has_foreign_blobs() for number, blobs in by_number.items()),
         silence_s=silence_s,
     )
     quarantines = {

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, NoReturn
 from rucket.cluster.absences import Absences
 from rucket.cluster.cluster_read_floor import floor_of_all
 from rucket.cluster.fitting import FitOfBlobs
+from rucket.cluster.widening import WideningPolicy
 from rucket.daemon.build import (
     build_compactions,
     build_events,
@@ -26,14 +27,14 @@ from rucket.daemon.build import (
 )
 from rucket.daemon.checkpoints import build_checkpoints
 from rucket.daemon.cluster_backup import clear_scratch
-from rucket.daemon.cluster_nodes import describe_itself, follow_nodes
+from rucket.daemon.cluster_nodes import describe_itself, follow_nodes, read_cluster
 from rucket.daemon.copies import build_absent_count, build_replica_repair, room_of
 from rucket.daemon.current_index import CurrentIndex
 from rucket.daemon.devices import DeviceWatch
 from rucket.daemon.garbage_gate import GarbageGate
 from rucket.daemon.job_resources import JobResources
 from rucket.daemon.member_search import FoundCluster, follow_members
-from rucket.daemon.nodes_out import decide_who_is_out
+from rucket.daemon.nodes_out import OwnState, decide_who_is_out
 from rucket.daemon.regions import build_streams
 from rucket.daemon.replication import build_replication
 from rucket.daemon.run_files import jobs_file
@@ -71,6 +72,8 @@ if TYPE_CHECKING:
     from rucket.daemon.settings import Settings
     from rucket.jobs.runner import Job
     from rucket.jobs.stream_backlog import BacklogWatch
+    from rucket.observe.repair_metrics import RepairMetrics
+    from rucket.ports.copies import Room
     from rucket.store.index.row_stamps import RowStamps
 
 REPAIR_RETRY_S = 5.0
@@ -102,7 +105,7 @@ async def main(
     replication, backlogs = build_replication(settings, gateway, resources)
     streams = build_streams(settings, gateway, resources)
     backlogs += [each.backlog for each in streams]
-    current_index = CurrentIndex(gateway)
+    current_index = CurrentIndex(gateway, partial(_refresh_nodes, parts))
     own, copies = parts.devices.blobs, None
     if cluster is not None:
         copies = build_replica_repair(
@@ -130,11 +133,10 @@ async def main(
     tasks: list[asyncio.Task[None]] = []
     if cluster is not None and copies is not None:
         members = cluster.members
-        fit, rate = FitOfBlobs(own, members), settings.cluster.repair_max_bytes_per_s
         jobs += [
             copies.compaction.job(JobName.REPAIR, REPAIR_RETRY_S, yields=True),
             build_absent_count(own, members, parts.tasks, copies.metrics, resources),
-            Refitting(gateway, fit, copies.metrics, rate, throttle).job(),
+            _re_encoding(settings, parts, members, copies.metrics, throttle),
         ]
         missed = MissedDeletions(
             gateway, resources.open_log(), lambda: members.others, current_index
@@ -146,7 +148,7 @@ async def main(
             spawn(current_index.watch(), "current-index"),
             spawn(following, "cluster-nodes"),
             spawn(description, "description"),
-            spawn(_decide_who_is_out(settings, parts, members), "nodes-out"),
+            spawn(_decide_who_is_out(settings, parts, members, copies.metrics), "nodes-out"),
         ]
     if streams:
         jobs.append(history_job(gateway, round(settings.geo.conflict_days * _DAY_MS)))
@@ -212,6 +214,23 @@ def _garbage(settings: Settings, parts: GatewayParts) -> Job:
     return garbage_job(collect)
 
 
+def _re_encoding(
+    settings: Settings,
+    parts: GatewayParts,
+    members: Members,
+    metrics: RepairMetrics,
+    throttle: Throttle,
+) -> Job:
+    """Re-encodes the blobs that have too many or too few fragments for the nodes."""
+    cluster, gateway = settings.cluster, parts.gateway
+    fit = FitOfBlobs(parts.devices.blobs, members)
+    widening = WideningPolicy(
+        members, cluster.redundancy, gateway.clock, cluster.out_after_s, _own_room(settings)
+    )
+    rate = cluster.repair_max_bytes_per_s
+    return Refitting(gateway, fit, metrics, rate, throttle, widening=widening).job()
+
+
 def _lifecycle(settings: Settings, parts: GatewayParts, streams: Sequence[StreamParts]) -> Job:
     """Carries out the lifecycle rules of buckets."""
     others = {each.region: each.stream for each in streams}
@@ -236,10 +255,21 @@ async def _tell_of_jobs(settings: Settings, parts: GatewayParts, runner: Runner)
         await parts.tasks.sleep(_JOB_FILE_INTERVAL_S)
 
 
-async def _decide_who_is_out(settings: Settings, parts: GatewayParts, members: Members) -> None:
+def _refresh_nodes(parts: GatewayParts) -> None:
+    if parts.cluster is not None:
+        parts.cluster.update(read_cluster(parts.index, parts.cluster.settings))
+
+
+async def _decide_who_is_out(
+    settings: Settings, parts: GatewayParts, members: Members, metrics: RepairMetrics
+) -> None:
     absences = Absences(settings.cluster.out_after_s, settings.cluster.repair_fill_max)
-    own_room = partial(room_of, DeviceWatch(str(settings.storage.data_dir)))
-    await decide_who_is_out(parts.gateway, parts.index, members, absences, own_room)
+    own = OwnState(_own_room(settings), parts.devices.blobs.accepts_copies, metrics)
+    await decide_who_is_out(parts.gateway, parts.index, members, absences, own)
+
+
+def _own_room(settings: Settings) -> Callable[[], Room]:
+    return partial(room_of, DeviceWatch(str(settings.storage.data_dir)))
 
 
 async def _watch_backlog(parts: GatewayParts, backlog: BacklogWatch) -> NoReturn:

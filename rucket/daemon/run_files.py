@@ -14,7 +14,7 @@ from typing_extensions import override
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import DeviceError, StorageFullError
 from rucket.model.records import UNDECODABLE
-from rucket.ports.cluster import NodeWork
+from rucket.ports.cluster import NodeReport
 from rucket.ports.jobs import Jobs, JobStatus
 from rucket.store.small_documents import read_small_file
 
@@ -62,9 +62,9 @@ class RunFile(Generic[T]):
         return self._nothing
 
 
-def repair_work_file(directory: DataDirectory) -> RunFile[NodeWork]:
-    """The repair backlog of this node."""
-    return RunFile(directory.repair_work, NodeWork, NodeWork())
+def repair_work_file(directory: DataDirectory) -> RunFile[NodeReport]:
+    """The report of this node, which includes its repair backlog."""
+    return RunFile(directory.repair_work, NodeReport, NodeReport())
 
 
 def absent_copies_file(directory: DataDirectory) -> RunFile[dict[str, int]]:

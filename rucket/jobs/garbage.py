@@ -21,7 +21,6 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from rucket import removal
-from rucket.jobs.blob_users import BlobUserSearch
 from rucket.jobs.runner import Job, while_found
 from rucket.model.errors import CorruptionError, DeviceUnavailableError
 from rucket.model.names import BlobId
@@ -29,6 +28,7 @@ from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 from rucket.service.commits import committed, new_commit_id
 from rucket.state.abandoned_blobs import ABANDONS_BLOBS
+from rucket.state.blob_users import BlobUserSearch
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import AbandonBlobs, ClearLeftovers, ForgetGarbage
 from rucket.state.row_contents import decode_row, row_problems

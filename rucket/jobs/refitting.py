@@ -1,16 +1,16 @@
-"""Re-encoding: writes blobs anew that have more fragments than there are nodes to keep them.
+"""Re-encoding: rewrites blobs whose erasure coding no longer matches the nodes of the cluster.
 
 ::
 
-    other nodes than before, or time for a look ──> does a row name such blobs? ── no ──> rest
-                                                       └── yes ──> all rows, one after the other:
-    a run of such a blob ── copied as a new object is written now ── on enough nodes to be as safe
-    ──> MoveExtent: the row names the copy, if it still named the blob ──> the blob is garbage
+    blobs that are too wide for the nodes ─────────────────┐
+    blobs that are too narrow, once the cluster is stable ─┴─> scan all rows; for each such extent:
+        copy it like a new object ── wait until the copy is as redundant as the original
+        ── commit MoveExtent, which applies only if the row is unchanged ── the original is garbage
 
-Encrypted or not, the bytes stay the same, and so does all else of versions, uploads and parts. Rows
-that share a blob share its copy. Each run is committed by itself, so that next to nothing is done
-again after a restart, or by the next node that leads. Looks come ever less often: blobs begun
-before the nodes changed are found soon, and unreadable ones are tried again.
+The bytes stay the same, encrypted or not, and so does all metadata. Rows that share a blob share
+its copy. Each extent is committed separately, so a restart or a new leader repeats almost no work.
+Checks become less frequent over time. The early checks find blobs that were being written during
+the change, and the later checks retry unreadable blobs.
 """
 
 from __future__ import annotations
@@ -84,13 +84,32 @@ class Fit(Protocol):
         ...
 
     def is_too_wide(self, blob_id: bytes) -> bool:
-        """Whether a blob has more fragments than there are nodes to keep them."""
+        """Whether a blob has too many fragments for the nodes or their failure domains."""
         ...
 
     def is_as_safe(self, blob_id: BlobId, other_id: BlobId) -> bool:
         """Whether as many nodes may be lost now before a blob is as before another one is, or as
         many as it can ever bear. Blocks.
         """
+        ...
+
+
+class Widening(Protocol):
+    """Decides when blobs are re-encoded in more fragments, and which blobs."""
+
+    def stable_period(self) -> object | None:
+        """Identifies the current period of stability, or is None while widening must wait.
+
+        Call this regularly, because it also observes the nodes.
+        """
+        ...
+
+    def is_too_narrow(self, extent: Extent) -> bool:
+        """Whether a new blob of this size would use less space or tolerate more failures."""
+        ...
+
+    def has_capacity(self) -> bool:
+        """Whether all nodes have enough free space. Blocks."""
         ...
 
 
@@ -109,6 +128,7 @@ class Refitting:
     Args:
         bytes_per_s_max: of copying.
         throttle: the budget shared with other jobs.
+        widening: None if blobs are never widened.
     """
 
     def __init__(
@@ -118,7 +138,13 @@ class Refitting:
         observer: RepairMetrics,
         bytes_per_s_max: int,
         throttle: Throttle | None = None,
+        *,
+        widening: Widening | None = None,
     ) -> None:
+        self._widening = widening
+        self._widening_period: object | None = None
+        self._is_widening = False
+        self._has_skipped = False
         self._gateway = gateway
         self._fit = fit
         self._observer = observer
@@ -145,7 +171,7 @@ class Refitting:
 
     def forget(self) -> None:
         """Another node leads."""
-        self._places, self._nodes = None, None
+        self._places, self._nodes, self._widening_period = None, None, None
         self._tell(0)
 
     async def step(self) -> float:
@@ -161,6 +187,11 @@ class Refitting:
         if self._nodes != self._fit.nodes:
             self._nodes, self._places = self._fit.nodes, None
             self._next_s, self._pause_s = float("-inf"), LOOK_S_MIN
+        period = None if self._widening is None else self._widening.stable_period()
+        if period != self._widening_period:
+            self._widening_period, self._is_widening = period, period is not None
+            self._next_s, self._pause_s = float("-inf"), LOOK_S_MIN
+            self._places = None
         if self._places is None:
             if self._gateway.clock.monotonic_s() < self._next_s:
                 return _CHANGED_S
@@ -171,14 +202,35 @@ class Refitting:
             place = next(self._places)
         except StopIteration:
             self._places = None
+            self._is_widening = self._is_widening and self._has_skipped
             if self._has_changed:  # more may have come meanwhile
                 self._next_s = float("-inf")
             return 0.0
         if place is None:  # a pause of the same length leaves half of the process to others
             return self._gateway.clock.monotonic_s() - started_s
+        # If an exception interrupts the work on this place, a later scan tries it again.
+        had_skipped, self._has_skipped = self._has_skipped, True
+        if not await self._may_rewrite(place):
+            return 0.0
         with self._gateway.readers.begin():
             await self._refit(place)
+        self._has_skipped = had_skipped
         return 0.0
+
+    async def _may_rewrite(self, place: _Place) -> bool:
+        if self._fit.is_too_wide(place.extent.blob_id):
+            return True
+        if self._widening is None or not self._is_widening:
+            return False
+        return await self._gateway.tasks.run_blocking(self._widening.has_capacity)
+
+    def _is_too_narrow(self, extent: Extent) -> bool:
+        return self._widening is not None and self._widening.is_too_narrow(extent)
+
+    def _needs_rewrite(self, extent: Extent) -> bool:
+        if self._fit.is_too_wide(extent.blob_id):
+            return True
+        return self._is_widening and self._is_too_narrow(extent)
 
     async def _look(self) -> None:
         """Counts the backlog."""
@@ -191,9 +243,10 @@ class Refitting:
         self._tell(count)
         self._next_s = self._gateway.clock.monotonic_s() + self._pause_s
         self._pause_s = min(2 * self._pause_s, LOOK_S_MAX)
-        self._has_changed = False
+        self._has_changed = self._has_skipped = False
         if count:
-            _logger.info("%d blobs with more fragments than there are nodes are rewritten", count)
+            _logger.info("%d blobs with too many fragments for the nodes are rewritten", count)
+        if count or self._is_widening:
             self._places = self._find_places()
 
     def _tell(self, left_count: int) -> None:
@@ -233,9 +286,9 @@ class Refitting:
                     row = _readable(snapshot, table, key, value)
                     if row is None:
                         continue
-                    wide = [each for each in extents_of(row) if self._fit.is_too_wide(each.blob_id)]
+                    unfit = dict.fromkeys(filter(self._needs_rewrite, extents_of(row)))
                     place_class = storage_class or _class_of(row)
-                    found += [_Place(table, key, each, place_class) for each in dict.fromkeys(wide)]
+                    found += [_Place(table, key, each, place_class) for each in unfit]
                     if len(found) >= _PLACES_MAX:
                         position = key + b"\0"
                         break
@@ -272,8 +325,9 @@ class Refitting:
             return
         except CorruptionError as error:
             _logger.error(  # noqa: TRY400 -- the message says it all
-                "a blob can't be rewritten in fewer fragments, so it survives the loss of fewer "
-                "nodes: %s",
+                "blob %s cannot be re-encoded because it is unreadable: %s. "
+                "`rucket cluster lost-objects` lists the unrecoverable objects",
+                place.extent.blob_id.hex(),
                 error,
             )
             return
@@ -289,11 +343,20 @@ class Refitting:
         gateway = self._gateway
         moved = await copy_extent(gateway, place.extent, place.storage_class, self._pause_after)
         try:
+            self._require_improvement(place.extent, moved)
             await self._await_nodes(BlobId(moved.blob_id), BlobId(place.extent.blob_id))
         except BaseException:
             await discard(gateway, Content(extents=(moved,)))
             raise
         return moved
+
+    def _require_improvement(self, extent: Extent, moved: Extent) -> None:
+        """If nodes fail, a write falls back to replicas. Those must not replace a healthy blob."""
+        if not self._fit.is_too_wide(extent.blob_id) and self._is_too_narrow(moved):
+            raise DeviceUnavailableError(
+                f"blob {extent.blob_id.hex()} cannot be widened now, because too few nodes accept "
+                "fragments. It will be retried"
+            )
 
     async def _await_nodes(self, blob_id: BlobId, other_id: BlobId) -> None:
         tasks, clock = self._gateway.tasks, self._gateway.clock

@@ -6,9 +6,12 @@
     POST  /copies/batch    small blobs, and a CRC32C        200 once all are durable
     GET   /copies/ID       ``range: bytes=FIRST-LAST``      206, and its CRC32C as `CRC_HEADER`
     POST  /copies/sizes    ids                              each one's size (u64), or `LACKING`
+    POST  /copies/heads    ids                              for each, nil or its size and first
+                                                            bytes, as MessagePack
     POST  /copies/delete   ids                              200 once none is here
     GET   /copies/floor                                     where readers are (hlc, u64)
     GET   /copies/work                                      what the node has to do yet (4 u64)
+    GET   /copies/report                                    the node's `NodeReport` (JSON)
     GET   /copies/room                                      bytes in use, and in all (2 u64)
     GET   /copies/log/NUMBER                                records of the log behind that one, as
                                                             MessagePack; 404: they aren't here
@@ -34,6 +37,9 @@ PATH: Final = "/copies"
 CRC_HEADER: Final = "x-rucket-crc32c"
 
 IDS_PER_REQUEST_MAX: Final = 1000
+HEAD_SIZE_BYTES: Final = 80
+"""The size of a fragment's header, which contains the fragment number."""
+
 READ_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
 LOG_SIZE_BYTES_MAX: Final = 2 * 1024 * 1024
 """So much an answer has of several records, which leaves room for what they are wrapped in."""

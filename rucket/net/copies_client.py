@@ -31,6 +31,7 @@ from typing_extensions import override
 from rucket.model.copy_messages import (
     CRC,
     CRC_HEADER,
+    HEAD_SIZE_BYTES,
     IDS_PER_REQUEST_MAX,
     NUMBER,
     PATH,
@@ -46,8 +47,8 @@ from rucket.model.health import HEARTBEAT_S, Health, Heartbeats
 from rucket.model.records import UNDECODABLE
 from rucket.net.http_client import FAILURES, IDLE_S_MAX
 from rucket.net.refused_connections import explain_certificate
-from rucket.ports.cluster import NodeWork
-from rucket.ports.copies import CopyUpload, Member, PendingRead, Room
+from rucket.ports.cluster import NodeReport, NodeWork
+from rucket.ports.copies import BlobHead, CopyUpload, Member, PendingRead, Room
 from rucket.ports.jobs import JobStatus
 from rucket.ports.log import LogEntry
 from rucket.ports.spans import NO_SPAN, begin_span
@@ -303,6 +304,53 @@ class CopiesClient(Member):
                         f"node {self.name} sends an invalid answer: {error}"
                     ) from error
         return found
+
+    @override
+    def heads(self, blob_ids: Sequence[BlobId]) -> list[BlobHead | None]:
+        found: list[BlobHead | None] = []
+        for start in range(0, len(blob_ids), IDS_PER_REQUEST_MAX):
+            some = blob_ids[start : start + IDS_PER_REQUEST_MAX]
+            answer = self._ask("POST", "/heads", b"".join(some), timeout_s=DURABLE_S)
+            if answer.status == HTTPStatus.METHOD_NOT_ALLOWED:  # an earlier release
+                found += map(self._read_head, some, self.sizes(some))
+                continue
+            if answer.status != HTTPStatus.OK:
+                raise self._refusal(answer)
+            try:
+                heads = msgspec.msgpack.decode(answer.body, type=list[BlobHead | None])
+            except UNDECODABLE as error:
+                raise DeviceError(f"node {self.name} sent invalid blob headers: {error}") from error
+            if len(heads) != len(some):
+                raise DeviceError(
+                    f"node {self.name} sent {len(heads)} blob headers instead of {len(some)}"
+                )
+            found += heads
+        return found
+
+    def _read_head(self, blob_id: BlobId, size_bytes: int | None) -> BlobHead | None:
+        if size_bytes is None:
+            return None
+        head_size_bytes = min(size_bytes, HEAD_SIZE_BYTES)
+        try:
+            return BlobHead(
+                size_bytes, self.read(blob_id, 0, head_size_bytes) if size_bytes else b""
+            )
+        except DeviceUnavailableError:
+            raise
+        except (DeviceError, FileNotFoundError):
+            return None
+
+    @override
+    def report(self) -> NodeReport | None:
+        answer = self._ask("GET", "/report")
+        if answer.status == HTTPStatus.NOT_FOUND:  # an earlier release
+            return None
+        if answer.status != HTTPStatus.OK:
+            raise self._refusal(answer)
+        try:
+            return msgspec.json.decode(answer.body, type=NodeReport)
+        except UNDECODABLE as error:
+            raise DeviceError(f"node {self.name} sent an invalid report: {error}") from error
 
     @override
     def floor_hlc(self) -> int:

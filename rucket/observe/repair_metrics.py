@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+import threading
 from typing import TYPE_CHECKING
 
 import msgspec
 
 from rucket.observe.metric_factory import counter, gauge
-from rucket.ports.cluster import NodeWork
+from rucket.ports.cluster import NodeReport
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Collection, Mapping
 
 
 class RepairMetrics:
@@ -19,17 +20,19 @@ class RepairMetrics:
     re-encoding (`rucket.jobs.refitting`).
 
     Args:
-        tell: is told what is left to do whenever that changes.
+        tell: receives the report of this node at the start, and whenever the report changes.
         tell_absent: is told how much nodes lack that are away, by name.
     """
 
     def __init__(
         self,
-        tell: Callable[[NodeWork], None] = lambda _: None,
+        tell: Callable[[NodeReport], None] = lambda _: None,
         tell_absent: Callable[[dict[str, int]], None] = lambda _: None,
     ) -> None:
         self._tell = tell
-        self._work = NodeWork()
+        self._report = NodeReport()
+        self._report_lock = threading.Lock()
+        tell(self._report)  # The report of the previous maintenance process is out of date.
         self._tell_absent = tell_absent
         self._missing_count = 0
         self._absent_count = 0
@@ -63,18 +66,31 @@ class RepairMetrics:
             "rucket_repair_lost_blobs_total",
             "Lost blobs: objects need them, and no node has a replica.",
         )
+        self._unrecoverable = gauge(
+            "rucket_repair_unrecoverable_blobs",
+            "Blobs that this node has found to be unrecoverable and that objects still reference. "
+            "`rucket cluster lost-objects` lists the objects by bucket and key.",
+        )
         self._backlog = gauge(
             "rucket_repair_backlog_records",
             "Backlog of the log's records whose blobs replica repair hasn't checked, and one more "
             "until it has compared all blobs of this node.",
         )
 
-    def is_missing(self, blob_count: int, size_bytes: int) -> None:
-        """So many blobs are known to be missing here now."""
+    def is_missing(
+        self, blob_count: int, size_bytes: int, counted_placement: int | None = None
+    ) -> None:
+        """Records how many blobs this node lacks. See `NodeReport` for `counted_placement`."""
         self._missing_blobs.set(blob_count + self._absent_count)
         self._missing_bytes.set(size_bytes)
         self._missing_count = blob_count
-        self._note(missing_blobs=blob_count + self._unfit_count, missing_bytes=size_bytes)
+        with self._report_lock:
+            work = msgspec.structs.replace(
+                self._report.work,
+                missing_blobs=blob_count + self._unfit_count,
+                missing_bytes=size_bytes,
+            )
+            self._publish(work=work, counted_placement=counted_placement)
 
     def are_absent(self, by_node: Mapping[str, int], charged: int) -> None:
         """So many blobs lack the copy or fragment of each node that is away. Of all these, this
@@ -108,6 +124,15 @@ class RepairMetrics:
         """A blob that is needed is on no node."""
         self._lost.inc()
 
+    def are_unrecoverable(self, blob_count: int) -> None:
+        """Records how many referenced blobs are known to be unrecoverable now."""
+        self._unrecoverable.set(blob_count)
+
+    def observed(self, down: Collection[str], *, has_storage: bool) -> None:
+        """Records which peers are unreachable, and whether this node can store blobs."""
+        with self._report_lock:
+            self._publish(down=tuple(sorted(down)), has_storage=has_storage)
+
     def is_behind_by(self, record_count: int) -> None:
         """So many records of the log are still to be looked at, and one more until all that should
         be here was compared with what is.
@@ -116,7 +141,11 @@ class RepairMetrics:
         self._note(unseen_records=record_count)
 
     def _note(self, **changes: int) -> None:
-        work = msgspec.structs.replace(self._work, **changes)
-        if work != self._work:
-            self._work = work
-            self._tell(work)
+        with self._report_lock:
+            self._publish(work=msgspec.structs.replace(self._report.work, **changes))
+
+    def _publish(self, **changes: object) -> None:
+        report = msgspec.structs.replace(self._report, **changes)
+        if report != self._report:
+            self._report = report
+            self._tell(report)

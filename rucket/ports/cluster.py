@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 import msgspec
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Collection, Sequence
 
     from rucket.model.names import BlobId
     from rucket.model.records import ClusterNode
@@ -83,6 +83,59 @@ class NodeWork(msgspec.Struct, frozen=True, array_like=True):
     unseen_records: int = 0
 
 
+class NodeReport(msgspec.Struct, frozen=True):
+    """What the maintenance process of a node reports to its peers.
+
+    Attributes:
+        counted_placement: the fingerprint of the placement for which `work` is a complete count.
+            None while the node is still counting, so that `work` is only a lower bound.
+        down: the peers that this node cannot reach.
+        has_storage: whether at least one of the node's devices accepts blobs.
+    """
+
+    work: NodeWork = NodeWork(unseen_records=1)
+    counted_placement: int | None = None
+    down: tuple[str, ...] = ()
+    has_storage: bool = True
+
+
+class Backlog(msgspec.Struct, frozen=True):
+    """The repair backlog of a node.
+
+    Attributes:
+        is_counting: whether the node has not finished counting its missing blobs.
+    """
+
+    work: NodeWork
+    is_counting: bool = False
+
+    @property
+    def is_known(self) -> bool:
+        """False if `work` shows no missing blobs only because the count is incomplete."""
+        return not self.is_counting or self.work.missing_blobs > 0
+
+
+class BlobRedundancy(msgspec.Struct, frozen=True):
+    """How many distinct fragments or replicas of a blob the reachable nodes hold.
+
+    Attributes:
+        required_count: the number that a read needs.
+        target_count: the number that a fully redundant blob has.
+        present_count: the number on all nodes that responded.
+        remaining_count: the number without the nodes that were excluded.
+        is_affected: whether an excluded node holds part of the blob, or did not respond.
+        unreachable: the nodes that did not respond.
+    """
+
+    blob_id: bytes
+    required_count: int
+    target_count: int
+    present_count: int
+    remaining_count: int
+    is_affected: bool = False
+    unreachable: tuple[str, ...] = ()
+
+
 @enum.unique
 class HolderState(enum.StrEnum):
     """The state of a blob's replica on a node."""
@@ -129,10 +182,18 @@ class LocatedBlob(msgspec.Struct, frozen=True):
 class RepairBacklog(Protocol):
     """The backlog of all nodes."""
 
-    def work(self) -> dict[str, NodeWork]:
-        """By name. What a node lacks that doesn't answer, others have counted; it isn't there
-        before they have. Blocks.
+    def work(self) -> dict[str, Backlog]:
+        """The backlog of each node, by name. Blocks.
+
+        This node counts the missing blobs of an unreachable node. The unreachable node is left out
+        until that count is complete.
         """
+        ...
+
+    def redundancy(
+        self, blob_ids: Sequence[BlobId], nodes: Collection[str], excluded: Collection[str]
+    ) -> list[BlobRedundancy]:
+        """Asks `nodes` which fragments and replicas of some blobs they hold. Blocks."""
         ...
 
     def health(self) -> dict[str, str]:

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from rucket.model.names import BlobId
-    from rucket.ports.cluster import NodeWork
+    from rucket.ports.cluster import NodeReport, NodeWork
     from rucket.ports.disk import Buffer
     from rucket.ports.jobs import JobStatus
     from rucket.ports.log import LogEntry
@@ -25,12 +25,21 @@ class Room(NamedTuple):
     size_bytes: int
 
 
+class BlobHead(NamedTuple):
+    """The size of a stored blob, and its first bytes, which identify a fragment."""
+
+    size_bytes: int
+    data: bytes
+
+
 class CopyStore(Blobs, Protocol):
     """The blobs of a node, which keeps copies of others' as well. All calls block."""
 
     def take_copy(self, blob_id: BlobId, size_bytes: int | None) -> BlobWriter:
-        """Starts a copy of a blob that was born on another node. One that is here already is
-        replaced when the new one is whole.
+        """Starts a replica or fragment of a blob that already has an id.
+
+        Stored blobs are immutable. If an intact file with this id exists when the writer finishes,
+        that file is kept and the new bytes are discarded.
 
         Raises:
             StorageFullError: there is no room where it belongs.
@@ -40,6 +49,14 @@ class CopyStore(Blobs, Protocol):
 
     def take_copies(self, copies: Sequence[tuple[BlobId, Buffer]]) -> None:
         """The same for whole blobs, which are durable on return."""
+        ...
+
+    def lost_devices(self) -> frozenset[int]:
+        """Checks all devices, and returns the numbers of those that are gone."""
+        ...
+
+    def accepts_copies(self) -> bool:
+        """Whether any device is writable, regardless of its free space."""
         ...
 
     @override
@@ -141,6 +158,10 @@ class Member(Protocol):
         """
         ...
 
+    def heads(self, blob_ids: Sequence[BlobId]) -> list[BlobHead | None]:
+        """Like `sizes`, with up to `rucket.model.copy_messages.HEAD_SIZE_BYTES` of each blob."""
+        ...
+
     def delete_soon(self, blob_ids: Sequence[BlobId]) -> None:
         """Has it remove its copies, if it can be reached. Doesn't block."""
         ...
@@ -161,6 +182,10 @@ class Member(Protocol):
             DeviceUnavailableError: it doesn't answer.
             DeviceError: it can't say.
         """
+        ...
+
+    def report(self) -> NodeReport | None:
+        """The node's report, or None if its release has no reports. Raises as `work`."""
         ...
 
     def room(self) -> Room:

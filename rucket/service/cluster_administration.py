@@ -19,6 +19,7 @@ from rucket.model.records import ClusterNode, NodeState
 from rucket.ports.cluster import UNREACHABLE, MemberView, NodeWork
 from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
+from rucket.service.node_safety import Check, check_nodes
 from rucket.service.node_versions import require_version
 from rucket.service.upgrades import upgrade_of
 from rucket.state.cluster_rules import NODE_COUNT_MIN, removal_refusal
@@ -54,7 +55,8 @@ class NodeView(msgspec.Struct, frozen=True):
         health: healthy, warning (it answers slowly or irregularly) or failed, likewise.
         state: member, leaving or gone.
         behind_entries: see `rucket.ports.cluster.MemberView`.
-        work: its backlog; None where it isn't known.
+        work: its backlog, or None if that is unknown.
+        is_counting: whether the node is still counting, so that `work` is only a lower bound.
         is_out, maintenance_until_ms: see `rucket.model.records.ClusterNode`.
     """
 
@@ -70,6 +72,7 @@ class NodeView(msgspec.Struct, frozen=True):
     work: NodeWork | None
     is_out: bool = False
     maintenance_until_ms: int = 0
+    is_counting: bool = False
 
 
 class PlacementView(msgspec.Struct, frozen=True):
@@ -104,10 +107,12 @@ class Rebalance(msgspec.Struct, frozen=True):
 
     Attributes:
         nodes: the backlog of each; see `rucket.ports.cluster.RepairBacklog.work`.
+        counting: the nodes whose backlog is only a lower bound, because they are still counting.
     """
 
     is_paused: bool
     nodes: dict[str, NodeWork]
+    counting: tuple[str, ...] = ()
 
 
 def cluster_of(gateway: Gateway) -> tuple[Cluster, RepairBacklog]:
@@ -180,12 +185,14 @@ async def list_nodes(gateway: Gateway) -> list[NodeView]:
             member.role,
             health.get(member.name, ""),
             member.behind_entries,
-            work.get(node.name),
+            backlog.work if backlog and backlog.is_known else None,
             node.is_out,
             node.maintenance_until_ms,
+            is_counting=backlog is None or backlog.is_counting,
         )
         for member in (*view.members, *unseen)
         for node in [known.get(member.name) or ClusterNode(member.name, "")]
+        for backlog in [work.get(node.name)]
     ]
 
 
@@ -263,8 +270,8 @@ async def remove_node(gateway: Gateway, name: str, *, is_lost: bool, is_planned:
 
     Raises:
         NoSuchNode: there is none of that name.
-        RegionNeedsNode: too few nodes would be left; or too few that answer, if one that answers
-            goes at once.
+        RegionNeedsNode: too few nodes would be left; or a reachable node is forced out although
+            too few nodes are reachable, or although it is not safe to destroy.
     """
     cluster, repair_backlog = cluster_of(gateway)
     present = _present(gateway)
@@ -286,6 +293,13 @@ async def remove_node(gateway: Gateway, name: str, *, is_lost: bool, is_planned:
             f"than three nodes would be left. Start or replace these first, or remove {name} "
             "without force."
         )
+    if is_lost and name in there:
+        verdict = await check_nodes(gateway, [name], Check.DESTROY)
+        if not verdict.is_safe:
+            raise RegionNeedsNode(
+                f"{name} is reachable, and it is not safe to destroy. {' '.join(verdict.reasons)} "
+                f"To move its data to other nodes first, remove {name} without force."
+            )
     share = repair_backlog.moved_share(left)
     if not is_planned:
         command = ChangeClusterNode(
@@ -327,7 +341,12 @@ async def see_rebalance(gateway: Gateway) -> Rebalance:
     _, repair_backlog = cluster_of(gateway)
     with gateway.index.snapshot() as snapshot:
         is_paused = snapshot.get(Table.META, MOVING_PAUSED) is not None
-    return Rebalance(is_paused, await gateway.tasks.run_blocking(repair_backlog.work))
+    backlogs = await gateway.tasks.run_blocking(repair_backlog.work)
+    return Rebalance(
+        is_paused,
+        {name: backlog.work for name, backlog in backlogs.items()},
+        tuple(name for name, backlog in backlogs.items() if backlog.is_counting),
+    )
 
 
 async def pause_rebalance(gateway: Gateway, *, is_paused: bool) -> Rebalance:

@@ -28,6 +28,8 @@ from rucket.service import (
 )
 from rucket.service.bucket_replication.administration import see_replication, try_again
 from rucket.service.locating import locate_object
+from rucket.service.node_safety import Check, check_nodes
+from rucket.service.redundancy_survey import find_lost_objects
 from rucket.service.upgrades import finish_upgrade, see_upgrade
 from rucket.service.user_administration import NewAccessKey, UserRequest, UserView
 from rucket.wire.admin_documents import JSON, decode_document, json_response
@@ -115,6 +117,9 @@ class AdminApi:
                 Route("/_cluster/upgrade", self._upgrade, methods=["GET", "POST"]),
                 Route("/_cluster/rebalance", self._rebalance, methods=["GET", "POST"]),
                 Route("/_cluster/objects", self._object, methods=["GET"]),
+                Route("/_cluster/ok-to-stop", self._ok_to_stop, methods=["GET"]),
+                Route("/_cluster/safe-to-destroy", self._safe_to_destroy, methods=["GET"]),
+                Route("/_cluster/lost-objects", self._lost_objects, methods=["GET"]),
                 *GeoAdmin(gateway).routes(),
                 Route(f"{_PREFIX}/buckets", self._buckets, methods=["GET"]),
                 Route(f"{_PREFIX}/buckets/{{name}}/owner", self._give_bucket, methods=["PUT"]),
@@ -224,8 +229,33 @@ class AdminApi:
             seen = await cluster_administration.pause_rebalance(
                 self._gateway, is_paused=wanted.paused
             )
-        left = {name: _named(work) for name, work in seen.nodes.items()}
+        left = {
+            name: _named(work, is_counting=name in seen.counting)
+            for name, work in seen.nodes.items()
+        }
         return json_response({**msgspec.structs.asdict(seen), "left": left})
+
+    async def _ok_to_stop(self, request: Request) -> Response:
+        return await self._check_nodes(request, Check.STOP)
+
+    async def _safe_to_destroy(self, request: Request) -> Response:
+        check = Check.DESTROY_STRICTLY if _flag(request, "strict") else Check.DESTROY
+        return await self._check_nodes(request, check)
+
+    async def _check_nodes(self, request: Request, check: Check) -> Response:
+        cluster_administration.cluster_of(self._gateway)
+        names = ",".join(request.query_params.getlist("nodes")).split(",")
+        if not all(names):
+            raise InvalidArgument("Name the nodes to check, for example ?nodes=node-1,node-2.")
+        return json_response(await check_nodes(self._gateway, names, check))
+
+    async def _lost_objects(self, request: Request) -> Response:
+        cluster_administration.cluster_of(self._gateway)
+        try:
+            start = bytes.fromhex(request.query_params.get("after", ""))
+        except ValueError as error:
+            raise InvalidArgument("Set `after` to the `next` of the previous page.") from error
+        return json_response(await find_lost_objects(self._gateway, start))
 
     async def _buckets(self, request: Request) -> Response:
         buckets, after = bucket_administration.list_buckets(
@@ -416,9 +446,13 @@ def _user_object(view: UserView) -> dict[str, object]:
     }
 
 
-def _named(work: NodeWork | None) -> dict[str, int] | None:
+def _named(work: NodeWork | None, *, is_counting: bool = False) -> dict[str, int | None] | None:
     """The backlog of a node, with names, beside the bare numbers of `work` and `nodes`."""
-    return None if work is None else msgspec.structs.asdict(work)
+    if work is None:
+        return None
+    is_unknown = is_counting and not work.missing_blobs
+    unknown = {"missing_blobs": None, "missing_bytes": None} if is_unknown else {}
+    return msgspec.structs.asdict(work) | unknown
 
 
 def _access_key_object(access_key: NewAccessKey | None) -> dict[str, str]:

@@ -14,6 +14,7 @@ service asks no other node for anything, so that two nodes never wait for each o
 from __future__ import annotations
 
 import re
+from contextlib import closing
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, TypeVar
 
@@ -24,6 +25,7 @@ from rucket.model.copy_messages import (
     BATCH_SIZE_BYTES_MAX,
     CRC,
     CRC_HEADER,
+    HEAD_SIZE_BYTES,
     IDS_PER_REQUEST_MAX,
     NUMBER,
     PATH,
@@ -46,8 +48,8 @@ from rucket.model.errors import (
 )
 from rucket.model.names import ID_SIZE_BYTES, BlobId
 from rucket.ports.asgi import IS_ONE_TOO_MANY
-from rucket.ports.cluster import NodeWork
-from rucket.ports.copies import Room
+from rucket.ports.cluster import NodeReport
+from rucket.ports.copies import BlobHead, Room
 from rucket.service.blocking_work import BlockingWork, clean_up
 
 if TYPE_CHECKING:
@@ -103,7 +105,7 @@ class CopiesApp:
         tasks: with threads of their own: those of requests wait for other nodes, which may be
             waiting for us.
         floor_hlc: the read floor of this node. Blocks.
-        work: the backlog of this node. Blocks.
+        report: the report of this node, which includes its backlog. Blocks.
         room: how full its devices are. Blocks.
         log: the records of its log behind one. Blocks, and raises LogPositionLostError where they
             aren't here.
@@ -116,7 +118,7 @@ class CopiesApp:
         store: CopyStore,
         tasks: Tasks,
         floor_hlc: Callable[[], int],
-        work: Callable[[], NodeWork] = NodeWork,
+        report: Callable[[], NodeReport] = NodeReport,
         room: Callable[[], Room] = lambda: Room(0, 0),
         log: Callable[[int], Sequence[LogEntry]] = _no_log,
         jobs: Callable[[], tuple[JobStatus, ...]] = tuple,
@@ -125,7 +127,7 @@ class CopiesApp:
         self._store = store
         self._tasks = tasks
         self._floor_hlc = floor_hlc
-        self._work = work
+        self._report = report
         self._room = room
         self._log = log
         self._jobs = jobs
@@ -166,8 +168,11 @@ class CopiesApp:
                 floor_hlc = await self._tasks.run_blocking(self._floor_hlc)
                 return HTTPStatus.OK, [], NUMBER.pack(floor_hlc)
             case "GET", "/work":
-                work = await self._tasks.run_blocking(self._work)
-                return HTTPStatus.OK, [], WORK.pack(*msgspec.structs.astuple(work))
+                report = await self._tasks.run_blocking(self._report)
+                return HTTPStatus.OK, [], WORK.pack(*msgspec.structs.astuple(report.work))
+            case "GET", "/report":
+                report = await self._tasks.run_blocking(self._report)
+                return HTTPStatus.OK, [], msgspec.json.encode(report)
             case "GET", "/room":
                 room = await self._tasks.run_blocking(self._room)
                 return HTTPStatus.OK, [], ROOM.pack(*room)
@@ -179,6 +184,8 @@ class CopiesApp:
                 return HTTPStatus.OK, [], msgspec.json.encode(jobs)
             case "POST", "/sizes":
                 return HTTPStatus.OK, [], encode_sizes(await self._sizes(scope, receive))
+            case "POST", "/heads":
+                return HTTPStatus.OK, [], msgspec.msgpack.encode(await self._heads(scope, receive))
             case "POST", "/delete":
                 await self._delete(await _read_ids(self._tasks, scope, receive))
                 return HTTPStatus.OK, [], b""
@@ -211,6 +218,18 @@ class CopiesApp:
     async def _sizes(self, scope: Scope, receive: Receive) -> list[int | None]:
         blob_ids = await _read_ids(self._tasks, scope, receive)
         return await self._of_each(blob_ids, lambda some: [self._size(each) for each in some])
+
+    async def _heads(self, scope: Scope, receive: Receive) -> list[BlobHead | None]:
+        blob_ids = await _read_ids(self._tasks, scope, receive)
+        return await self._of_each(blob_ids, lambda some: [self._head(each) for each in some])
+
+    def _head(self, blob_id: BlobId) -> BlobHead | None:
+        try:
+            with closing(self._store.open(blob_id)) as reader:
+                size_bytes = reader.size_bytes
+                return BlobHead(size_bytes, reader.read(0, min(size_bytes, HEAD_SIZE_BYTES)))
+        except (CorruptionError, DeviceError, FileNotFoundError):
+            return None
 
     def _size(self, blob_id: BlobId) -> int | None:
         """The size of a blob; None also where it can't be read: the asking node looks elsewhere."""

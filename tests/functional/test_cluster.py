@@ -27,7 +27,7 @@ NAMES = ("one", "two", "three")
 PATIENCE_S = 60.0
 QUICK_REBALANCING = {
     "rucket.cluster.absent_copies.RECOUNT_S": 1.0,
-    "rucket.cluster.excess_copies.SETTLED_S": 6.0,
+    "rucket.cluster.surplus_removal.SETTLED_S": 6.0,
     "rucket.cluster.excess_copies.RETRY_S": 2.0,
     "rucket.jobs.refitting.RETRY_S": 2.0,
 }

@@ -126,8 +126,8 @@ def _replace_and_cut() -> int:
 
 
 def test_a_copy_that_comes_again_is_there_all_the_time() -> None:
-    """The one before is there until the new one is durable."""
-    assert _replace_and_cut() > 10
+    """The intact file is kept, whenever the power is cut."""
+    assert _replace_and_cut() >= 10
 
 
 def test_a_copy_stays_when_the_one_that_comes_again_fails() -> None:

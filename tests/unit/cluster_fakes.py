@@ -9,17 +9,18 @@ from typing_extensions import override
 
 from rucket.model.errors import MajorityLostError
 from rucket.ports.cluster import (
+    Backlog,
+    BlobRedundancy,
     Cluster,
     ClusterView,
     LocatedBlob,
     MemberView,
-    NodeWork,
     RepairBacklog,
 )
 from tests.unit.fakes import Node
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Collection, Sequence
 
     from rucket.model.names import BlobId
     from rucket.model.records import ClusterNode
@@ -55,8 +56,14 @@ class FakeRepairBacklog(RepairBacklog):
     """Nodes that have nothing to do."""
 
     @override
-    def work(self) -> dict[str, NodeWork]:
+    def work(self) -> dict[str, Backlog]:
         return {}
+
+    @override
+    def redundancy(
+        self, blob_ids: Sequence[BlobId], nodes: Collection[str], excluded: Collection[str]
+    ) -> list[BlobRedundancy]:
+        return []
 
     @override
     def health(self) -> dict[str, str]:

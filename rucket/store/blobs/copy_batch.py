@@ -18,7 +18,7 @@ def write_copies(disk: Disk, files: FileBlobs, copies: Sequence[tuple[BlobId, Bu
     """Writes blobs that another node has under these ids; they are durable on return.
 
     Raises:
-        StorageFullError, DeviceError: one can't be written; none is left.
+        StorageFullError, DeviceError: a blob cannot be written. Some may be stored by then.
     """
     writers: list[FileBlobWriter] = []
     try:

@@ -20,12 +20,12 @@ from __future__ import annotations
 import heapq
 import itertools
 import posixpath
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import TYPE_CHECKING
 
 from typing_extensions import override
 
-from rucket.model.errors import CorruptionError, OperatingError
+from rucket.model.errors import CorruptionError, DeviceError, OperatingError
 from rucket.model.names import ID_SIZE_BYTES, BlobId
 from rucket.ports.blobs import BlobsOfDevice, BlobWriter
 from rucket.store.blobs.blob_file_format import (
@@ -48,6 +48,7 @@ if TYPE_CHECKING:
     from rucket.store.blobs.late_sync import LateSync
 
 _TAIL_READ_BYTES = 4096
+_VERIFY_READ_BYTES = 1024 * 1024
 _DIRECTORY_COUNT = 256
 _FILES = "files"
 _FOREIGN = "foreign"
@@ -135,13 +136,21 @@ class FileBlobs(BlobsOfDevice):
         return FileBlobWriter(self._disk, path, blob_id, size_bytes)
 
     def take_copy(self, blob_id: BlobId, size_bytes: int | None) -> FileBlobWriter:
-        """Starts the file of a blob that another node has under this id. It takes the place of one
-        that is there: a request may come twice, and a crash may have left half a file. The new one
-        is durable once finished, whenever others are synced.
+        """Starts the file of a replica or fragment, which is durable once finished.
+
+        A request may arrive twice, so the file may exist already. An intact file is never replaced.
+        A damaged file, such as half a file left by a crash, is replaced atomically.
         """
         path = self.path(blob_id)
         self._make_parents(posixpath.dirname(path))
-        return FileBlobWriter(self._disk, path, blob_id, size_bytes, replaces=True)
+        return FileBlobWriter(self._disk, path, blob_id, size_bytes, may_exist=True)
+
+    def has_foreign_blobs(self) -> bool:
+        """Whether this device has ever stored a blob whose id names another device."""
+        try:
+            return _FOREIGN in self._disk.list_directory(self._directory)
+        except (DeviceError, FileNotFoundError):
+            return False
 
     def _make_parents(self, directory: str) -> None:
         """Once in a process, even where they are there: a crash may have come before a sync."""
@@ -238,11 +247,11 @@ class FileBlobWriter(BlobWriter):
         size_bytes_expected: int | None,
         late: LateSync | None = None,
         *,
-        replaces: bool = False,
+        may_exist: bool = False,
     ) -> None:
         self._disk = disk
         self._late = late
-        self._replaces = replaces
+        self._may_exist = may_exist
         self._path = path
         self.directory = posixpath.dirname(path)
         self._blob_id = blob_id
@@ -276,7 +285,7 @@ class FileBlobWriter(BlobWriter):
     @override
     def finish(self) -> BlobId:
         self.complete()
-        if self._replaces:
+        if self._may_exist:
             self.sync_file()
             self.give_name()
         else:
@@ -299,9 +308,9 @@ class FileBlobWriter(BlobWriter):
     def give_name(self) -> None:
         """Has the complete file be found."""
         assert self._file is not None
-        if self._replaces:
-            # A file that has taken the place of another copy stays, even if a later step fails.
-            self._is_removable = not _link_replacing(self._disk, self._file, self._path)
+        if self._may_exist:
+            # A peer may count on this file as soon as it has a name, even if a later step fails.
+            _link_unless_intact(self._disk, self._file, self._path, self._blob_id)
         else:
             self._file.link(self._path)
             self._is_removable = True
@@ -370,19 +379,34 @@ class FileBlobReader:
         self._file.close()
 
 
-def _link_replacing(disk: Disk, file: File, path: str) -> bool:
-    """Puts `file`, which is synced, at `path`, in place of any other: after a crash or a power cut
-    one of them is whole there, if the one before was.
+def _link_unless_intact(disk: Disk, file: File, path: str, blob_id: BlobId) -> None:
+    """Puts the synced `file` at `path`, unless an intact file of the blob is there already.
 
-    Returns:
-        Whether another one was there.
+    This is the only function that replaces stored blob bytes. Replacing is safe because the old
+    file has failed its checksums and the new file is complete and durable.
+
+    Raises:
+        DeviceError: the existing file cannot be read, so it is kept.
     """
     try:
         file.link(path)
     except FileExistsError:
+        if _sync_if_intact(disk, path, blob_id):
+            return
         with suppress(FileNotFoundError):
             disk.remove(path + _ASIDE)
         file.link(path + _ASIDE)
         disk.rename(path + _ASIDE, path)
-        return True
-    return False
+
+
+def _sync_if_intact(disk: Disk, path: str, blob_id: BlobId) -> bool:
+    """Verifies every block of a blob file. Syncs an intact file, whose writer may have crashed."""
+    try:
+        with closing(disk.open(path, writable=True)) as file:
+            reader = FileBlobReader(file, path, blob_id)
+            for offset in range(0, reader.size_bytes, _VERIFY_READ_BYTES):
+                reader.read(offset, min(_VERIFY_READ_BYTES, reader.size_bytes - offset))
+            file.sync_data()
+    except (CorruptionError, FileNotFoundError):
+        return False
+    return True

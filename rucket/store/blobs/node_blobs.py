@@ -6,7 +6,7 @@
                 │ the device refuses ──> marked for all processes, another one is asked
     open, delete ── the device in the id; where one was ever drained, then all others
     adopt ── another device for a blob of a drained one, under the same id
-    take_copy ── where `open` looks first for another node's blob of this id
+    take_copy ── the device in the id; if that device takes no blobs, any other device
 
 A device that fails a write or a sync gets no more blobs from any process of the node until the next
 start (a failed sync may have lost data that the kernel had accepted, and is reported only once);
@@ -75,11 +75,11 @@ class AdoptingBlobs(BlobsOfDevice, Protocol):
         ...
 
     def take_copy(self, blob_id: BlobId, size_bytes: int | None) -> BlobWriter:
-        """Starts a copy of another node's blob; a present one is replaced. Raises as `adopt`."""
+        """See `CopyStore.take_copy`. Raises as `adopt`."""
         ...
 
     def take_copies(self, copies: Sequence[tuple[BlobId, Buffer]]) -> None:
-        """Writes such blobs together. Raises as `adopt`; then none is left."""
+        """Writes such blobs together. Raises as `adopt`; some may be stored by then."""
         ...
 
     @override
@@ -120,8 +120,8 @@ class NodeBlobs(Blobs):
 
     Args:
         devices: all it has, at least one.
-        are_moved: whether a device was ever drained, so that blobs may be elsewhere than their ids
-            say.
+        are_moved: whether blobs may be on any device. That is the case after a device was drained,
+            and after replicas were stored on a substitute for the device in their id.
         silence_s: for how long a device has had something to do for this process, and has done
             nothing.
     """
@@ -203,8 +203,28 @@ class NodeBlobs(Blobs):
         """The devices that a blob may be on, the likeliest first."""
         first = self.device_of(blob_id)
         yield from (number for number in dict.fromkeys((first, 0)) if number in self._devices)
-        if self._are_moved:
-            yield from (number for number in sorted(self._devices) if number not in (first, 0))
+        others = [number for number in sorted(self._devices) if number not in (first, 0)]
+        # A closed device stays closed until the next start, which sets `are_moved` if necessary.
+        if others and (self._are_moved or self._is_closed(first)):
+            yield from others
+
+    def _is_closed(self, number: int) -> bool:
+        """Whether a device takes no blobs, regardless of its free space."""
+        device = self._devices.get(number)
+        if device is None or device.is_draining or not device.weight:
+            return True
+        return any(self._marks.has(number, mark) for mark in Mark)
+
+    def accepts_copies(self) -> bool:
+        """See `CopyStore.accepts_copies`."""
+        return not all(map(self._is_closed, self._devices))
+
+    def lost_devices(self) -> frozenset[int]:
+        """See `CopyStore.lost_devices`."""
+        for number, device in self._devices.items():
+            if not self._is_closed(number) and not self._is_there(number):
+                self._marks.put_up(number, Mark.LOST, device.path, "its identity file is gone")
+        return frozenset(each for each in self._devices if self._marks.has(each, Mark.LOST))
 
     def _holders(self, blob_id: BlobId) -> Iterator[int]:
         """The devices that have a blob, whole or damaged."""
@@ -287,8 +307,7 @@ class NodeBlobs(Blobs):
         return _DeviceWriter(self, number, writer)
 
     def take_copy(self, blob_id: BlobId, size_bytes: int | None) -> BlobWriter:
-        """Starts a copy of a blob that was born on another node, or was lost here. One that is here
-        already is replaced when the new one is whole.
+        """See `CopyStore.take_copy`.
 
         Raises:
             StorageFullError: no device that `open` would look on has room.
@@ -319,10 +338,9 @@ class NodeBlobs(Blobs):
         asks.
         """
         full: StorageFullError | None = None
-        for number in self._where(blob_id):
+        for number in self._write_order(blob_id):
             device = self._devices[number]
-            is_closed = device.is_draining or not device.weight
-            if is_closed or any(self._marks.has(number, mark) for mark in Mark):
+            if self._is_closed(number):
                 continue
             if self._free(number) < size_bytes + COPIES_LEAVE_BYTES or number in self._full:
                 full = full or StorageFullError(f"{device.path} has no room for copies of others")
@@ -338,6 +356,19 @@ class NodeBlobs(Blobs):
         raise DeviceUnavailableError(
             f"no device takes a replica of blob {blob_id.hex()}: its devices have failed, are "
             "lost or are draining"
+        )
+
+    def _write_order(self, blob_id: BlobId) -> Iterator[int]:
+        """The devices of `_where`. General-purpose substitutes come first, emptiest first."""
+        first = self.device_of(blob_id)
+        if first in self._devices:
+            yield first
+        substitutes = [
+            each for each in self._where(blob_id) if each != first and not self._is_closed(each)
+        ]
+        yield from sorted(
+            substitutes,
+            key=lambda each: (bool(self._devices[each].storage_classes), -self._free(each)),
         )
 
     def delete_elsewhere(self, blob_id: BlobId, holder: int) -> None:

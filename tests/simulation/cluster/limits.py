@@ -5,7 +5,13 @@ from __future__ import annotations
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Final
 
-from rucket.cluster import catching_up, excess_copies, replica_repair, stored_journal
+from rucket.cluster import (
+    catching_up,
+    excess_copies,
+    replica_repair,
+    stored_journal,
+    surplus_removal,
+)
 from rucket.cluster.consensus import journal
 from rucket.daemon import current_index
 from rucket.jobs import garbage, refitting
@@ -34,7 +40,7 @@ def small_limits(*, has_short_journals: bool) -> Iterator[None]:
         (header_auth, "SKEW_MS_MAX", 10**9),  # Nodes with a stepped clock still serve requests.
         (current_index, "LOOK_S", 0.5),
         (current_index, "AGE_S_MAX", 2.0),
-        (excess_copies, "SETTLED_S", 4.0),
+        (surplus_removal, "SETTLED_S", 4.0),
         (excess_copies, "INTERVAL_S", 10.0),
         (excess_copies, "RETRY_S", 1.0),
     ]

@@ -19,9 +19,10 @@ from rucket.cluster.replica_repair import RepairPorts, ReplicaRepairer
 from rucket.cluster.replicated_blobs import ReplicatedBlobs
 from rucket.cluster.replicated_log import MemberPorts, ReplicatedLog
 from rucket.cluster.seeding import SeedPlaces, begin_with_seed
+from rucket.cluster.widening import WideningPolicy
 from rucket.daemon.cluster_nodes import describe_itself, follow_nodes, read_cluster
 from rucket.daemon.current_index import CurrentIndex
-from rucket.daemon.nodes_out import decide_who_is_out
+from rucket.daemon.nodes_out import OwnState, decide_who_is_out
 from rucket.daemon.version_raising import NodeOfCluster, raise_with_others
 from rucket.jobs.checkpoints import Checkpointing
 from rucket.jobs.compaction import PacedCompaction, named_blobs
@@ -29,6 +30,7 @@ from rucket.jobs.garbage import orphans_job
 from rucket.jobs.refitting import Refitting
 from rucket.model.errors import StorageFullError
 from rucket.net.commit_server import CommitServer
+from rucket.ports.cluster import NodeReport
 from rucket.ports.copies import Room
 from rucket.ports.jobs import JobName
 from rucket.state.rows import applied_position
@@ -89,10 +91,18 @@ class RepairCounts:
     def __init__(self) -> None:
         self.fetched_count = self.lost_count = self.missing_count = self.surplus_count = 0
         self.refitted_count = 0
+        self.report = NodeReport()
 
-    def is_missing(self, blob_count: int, size_bytes: int) -> None:
+    def observed(self, down: Collection[str], *, has_storage: bool) -> None:
+        """See `RepairMetrics.observed`."""
+        self.report = NodeReport(down=tuple(sorted(down)), has_storage=has_storage)
+
+    def are_unrecoverable(self, blob_count: int) -> None:
+        """See `RepairMetrics.are_unrecoverable`."""
+
+    def is_missing(self, blob_count: int, size_bytes: int, counted_placement: int | None) -> None:
         """See `RepairMetrics.is_missing`."""
-        del size_bytes
+        del size_bytes, counted_placement
         self.missing_count = blob_count
 
     def fetched(self, size_bytes: int) -> None:
@@ -365,11 +375,19 @@ class NodeWorld(World):
     # --- maintenance
 
     def _maintain(self, gateway: Gateway, process: Process) -> None:
-        current_index = CurrentIndex(gateway)
-        keeping, surplus = self._copy_keeping(gateway, process, current_index)
         members = self.members_of(process)
+
+        def refresh() -> None:
+            known = read_cluster(gateway.index, self.described)
+            members.update(known.nodes, known.policy)
+
+        current_index = CurrentIndex(gateway, refresh)
+        keeping, surplus = self._copy_keeping(gateway, process, current_index)
         fit = FitOfBlobs(self._serving[process], members)
-        refitting = Refitting(gateway, fit, self.repair, _COPYING_BYTES_PER_S)
+        widening = WideningPolicy(
+            members, self.cluster.redundancy, self.machine.clock, OUT_AFTER_S, lambda: Room(0, 1)
+        )
+        refitting = Refitting(gateway, fit, self.repair, _COPYING_BYTES_PER_S, widening=widening)
         jobs = [
             *self._jobs(gateway, process),
             self._unfailing(self._checkpoints(gateway, process)),
@@ -381,7 +399,8 @@ class NodeWorld(World):
         spawn = gateway.tasks.spawn_essential
         spawn(current_index.watch(), "current index")
         absences = Absences(OUT_AFTER_S, 1.0)
-        deciding = decide_who_is_out(gateway, gateway.index, members, absences, lambda: Room(0, 1))
+        own = OwnState(lambda: Room(0, 1), self._serving[process].accepts_copies, self.repair)
+        deciding = decide_who_is_out(gateway, gateway.index, members, absences, own)
         spawn(deciding, "nodes out")
         spawn(
             describe_itself(gateway, gateway.index, self.described, surplus),  # type: ignore[arg-type]
@@ -425,6 +444,7 @@ class NodeWorld(World):
                 named_blobs=partial(named_blobs, index),
                 observer=self.repair,
                 clock=clock,
+                is_current=is_current,
             )
         )
         surplus = ExcessCopyRemover(

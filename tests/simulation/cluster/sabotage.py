@@ -63,7 +63,7 @@ PLANTED_BUGS: dict[str, tuple[Sabotage, type[Exception]]] = {
     ),
     "a fragment too few isn't noticed": (
         Sabotage(
-            partial(replaced, ReplicaRepairer, "_is_fragment_here", lambda *_: True),
+            partial(replaced, ReplicaRepairer, "_number_to_build", lambda *_: None),
             {"fragments_from_bytes": 1, "inline_size_bytes_max": 0, "node_count": 4},
         ),
         NotRepairedError,

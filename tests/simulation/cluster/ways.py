@@ -11,10 +11,10 @@ after, or never.
 
 from __future__ import annotations
 
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from rucket.model.copy_messages import decode_batch
+from rucket.model.copy_messages import HEAD_SIZE_BYTES, decode_batch
 from rucket.model.errors import (
     CorruptionError,
     DeviceError,
@@ -22,8 +22,8 @@ from rucket.model.errors import (
     LogPositionLostError,
     OperatingError,
 )
-from rucket.ports.cluster import NodeWork
-from rucket.ports.copies import Room
+from rucket.ports.cluster import NodeReport, NodeWork
+from rucket.ports.copies import BlobHead, Room
 from tests.simulator.errors import ProcessKilled, SimulationError
 
 if TYPE_CHECKING:
@@ -255,6 +255,23 @@ class Way:
     def floor_hlc(self) -> int:
         """See `Member.floor_hlc`."""
         return self._ask(lambda far, _: far.floor_hlc())
+
+    def heads(self, blob_ids: Sequence[BlobId]) -> list[BlobHead | None]:
+        """See `Member.heads`."""
+
+        def head(own: Any, blob_id: BlobId) -> BlobHead | None:
+            try:
+                with closing(own.open(blob_id)) as reader:
+                    data = reader.read(0, min(reader.size_bytes, HEAD_SIZE_BYTES))
+                    return BlobHead(reader.size_bytes, bytes(data))
+            except (CorruptionError, DeviceError, FileNotFoundError):
+                return None
+
+        return self._ask(lambda _, own: [head(own, each) for each in blob_ids])
+
+    def report(self) -> NodeReport:
+        """See `Member.report`."""
+        return self._ask(lambda far, _own: far.repair.report)
 
     def work(self) -> NodeWork:
         """See `Member.work`."""

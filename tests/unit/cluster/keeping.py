@@ -62,7 +62,8 @@ class Keeping:
         self.first = 1
         self.missing = (0, 0)
         self.fetched_bytes: list[int] = []
-        self.lost_count = self.backlog = 0
+        self.lost_count = self.backlog = self.unrecoverable_count = 0
+        self.is_counted = False
         self.repairer = self.start()
 
     def start(self) -> ReplicaRepairer:
@@ -77,6 +78,7 @@ class Keeping:
                 named_blobs=partial(named_blobs, self.log.index),
                 observer=self,
                 clock=self.clock,
+                is_current=lambda: self.is_current,
             )
         )
 
@@ -104,8 +106,12 @@ class Keeping:
         return self.log.entries[after : min(last, after + 4)]
 
     # RepairMetrics
-    def is_missing(self, blob_count: int, size_bytes: int) -> None:
+    def is_missing(self, blob_count: int, size_bytes: int, counted_placement: int | None) -> None:
         self.missing = blob_count, size_bytes
+        self.is_counted = counted_placement == self.members.map.fingerprint
+
+    def are_unrecoverable(self, blob_count: int) -> None:
+        self.unrecoverable_count = blob_count
 
     def fetched(self, size_bytes: int) -> None:
         self.fetched_bytes.append(size_bytes)

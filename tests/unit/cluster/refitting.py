@@ -12,6 +12,7 @@ from tests.unit.collecting import collect_garbage
 from tests.unit.fakes import Node
 
 if TYPE_CHECKING:
+    from rucket.jobs.refitting import Widening
     from rucket.model.records import Record
     from rucket.state.outcomes import Outcome
     from tests.unit.cluster.loopback_cluster import Cluster
@@ -50,7 +51,9 @@ class _Left:
         """See `RepairMetrics.refitted`."""
 
 
-def refit(made: Cluster, log: AppliedLog, number: int = 0) -> list[int]:
+def refit(
+    made: Cluster, log: AppliedLog, number: int = 0, widening: Widening | None = None
+) -> list[int]:
     """Has a node do all there is to do, and collect the garbage; says what was left, and when."""
     left = _Left()
 
@@ -59,7 +62,7 @@ def refit(made: Cluster, log: AppliedLog, number: int = 0) -> list[int]:
         commits = _CommitsToLog(log)
         gateway = replace(node.gateway, index=log.index, commits=commits, blobs=made.blobs[number])
         fit = FitOfBlobs(made.nodes[number].own, made.members[number])
-        job = Refitting(gateway, fit, left, bytes_per_s_max=1 << 40)
+        job = Refitting(gateway, fit, left, bytes_per_s_max=1 << 40, widening=widening)
         while await job.step() < 1:
             pass
         await collect_garbage(gateway)

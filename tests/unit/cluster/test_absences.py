@@ -31,6 +31,7 @@ class Watch:
         self.absences.see(away, self.now_s)
         self.now_s += later_s
         self.absences.see(away, self.now_s)
+        self.absences.defer_awaited(self.nodes, self.now_s, round(self.now_s * 1000))
         done = []
         while change := self.absences.next_change(
             self.nodes, COPY_COUNT, fill, self.now_s, round(self.now_s * 1000)
@@ -73,12 +74,23 @@ def test_a_whole_zone_is_waited_for_and_a_part_of_it_is_not() -> None:
     assert Watch(nodes).decide("e", later_s=OUT_AFTER_S) == ["-e"]
 
 
+def test_the_rest_of_a_returning_zone_gets_a_full_grace_period() -> None:
+    """The nodes of a zone do not start at the same moment."""
+    places = ("zone=x", "zone=x", "zone=y", "zone=y", "zone=z")
+    watch = Watch([ClusterNode(name, "", at) for name, at in zip("abcde", places, strict=True)])
+    assert watch.decide("a", "b", later_s=3 * OUT_AFTER_S) == []
+
+    assert watch.decide("b", later_s=OUT_AFTER_S - 1) == []
+    assert watch.decide("b", later_s=1) == ["-b"]
+
+
 def test_announced_maintenance_holds_it_off_and_takes_it_back() -> None:
-    """Until it was to be over."""
+    """The grace period begins when the maintenance ends."""
     watch = Watch()
     watch.change("b", maintenance_until_ms=round(2 * OUT_AFTER_S * 1000))
     assert watch.decide("b", later_s=2 * OUT_AFTER_S - 1) == []
-    assert watch.decide("b", later_s=2) == ["-b"]
+    assert watch.decide("b", later_s=OUT_AFTER_S - 1) == []
+    assert watch.decide("b", later_s=1) == ["-b"]
 
     watch.change("b", maintenance_until_ms=round((watch.now_s + 60) * 1000))
     assert watch.decide("b") == ["+b"]

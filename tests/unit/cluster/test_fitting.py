@@ -5,20 +5,28 @@ from __future__ import annotations
 import itertools
 import random
 import time
+from collections import Counter
 from typing import TYPE_CHECKING
 
+import msgspec
 import pytest
 
+from rucket.cluster.erasure import Profile
 from rucket.cluster.fitting import FitOfBlobs
+from rucket.cluster.members import Members
+from rucket.cluster.placement import Policy, Rule
 from rucket.cluster.replicated_blobs import Level, Redundancy
+from rucket.cluster.widening import WideningPolicy
 from rucket.model.names import BlobId
-from rucket.model.records import Content, Extent
-from rucket.runtime.system import SystemClock
+from rucket.model.records import ClusterNode, Content, Extent
+from rucket.ports.copies import Room
+from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.state.commands import PutObject
 from rucket.state.rows import find_object_with_content
-from rucket.store.blobs.blob_ids import coding_of
+from rucket.store.blobs.blob_ids import coding_of, new_coded_blob_id
 from tests.unit.cluster.loopback_cluster import PATIENCE_S, read, running_cluster, write
 from tests.unit.cluster.refitting import refit
+from tests.unit.fakes import FakeClock
 from tests.unit.state.applied_log import AppliedLog, metadata
 
 if TYPE_CHECKING:
@@ -76,6 +84,64 @@ def test_after_nodes_have_gone_any_two_others_may_be_lost(
                     client._look()
 
 
+@pytest.mark.parametrize("node_count", range(6, 16))
+def test_the_loss_of_a_zone_is_tolerated_again_after_a_node_is_out(node_count: int) -> None:
+    """A blob is re-encoded exactly if it would otherwise be at risk."""
+    members, policy = (
+        Members("node-0", lambda node: node),
+        Policy(Rule.ZONE_AWARE, 3, is_nested=True),
+    )
+    for out in range(3):
+        nodes = [ClusterNode(f"node-{n}", "", f"zone={'abc'[n % 3]}") for n in range(node_count)]
+        members.update(nodes, policy)
+        profile = members.map.profile_for(Profile(8, 4))
+        blob_id = new_coded_blob_id(0, *profile, SystemRandom())
+        nodes[out] = msgspec.structs.replace(nodes[out], is_out=True)
+        members.update(nodes, policy)
+
+        holders = members.map.fragment_holders(blob_id, profile.fragment_count)
+        by_zone = Counter(int(name[5:]) % 3 for name in holders if name)
+        is_at_risk = by_zone.total() - max(by_zone.values()) < profile.data_count
+        assert FitOfBlobs(None, members).is_too_wide(blob_id) == is_at_risk
+
+
+@pytest.mark.parametrize("narrow_count", [3, 4])
+def test_blobs_are_widened_when_the_nodes_are_back(tmp_path: Path, narrow_count: int) -> None:
+    """Widening waits for its delay, for all nodes, for free space and for a paused rebalance."""
+    data = random.Random(2).randbytes(MIB + 3)
+    redundancy = Redundancy(level=Level.DURABLE)
+    with running_cluster(tmp_path, 5, redundancy) as made:
+        names, members = [node.name for node in made.nodes], made.members[0]
+        log, clock, rooms = AppliedLog(), FakeClock(), [Room(0, 100)]
+        log.make_bucket()
+        made.set_nodes(names[:narrow_count])
+        narrow = _put(made, log, data)
+        made.set_nodes(names)
+        widening = WideningPolicy(members, redundancy, clock, 600, lambda: rooms[0])
+
+        def is_widened(later_s: int) -> bool:
+            clock.now_ms += later_s * 1000
+            refit(made, log, widening=widening)
+            return _blob_of(log) != narrow
+
+        assert not is_widened(599)
+        made.nodes[4].stop()
+        made.clients[0][3]._look()
+        assert not is_widened(600)
+        made.nodes[4].start()
+        made.clients[0][3]._look()
+        assert not is_widened(599)
+        members.is_moving = False
+        assert not is_widened(1)
+        members.is_moving, rooms[0] = True, Room(90, 100)
+        assert not is_widened(0)
+        rooms[0] = Room(0, 100)
+
+        assert is_widened(0)
+        assert coding_of(_blob_of(log)) == (3, 2)
+        assert read(made.blobs[1], _blob_of(log)) == data
+
+
 def _eventually(is_so: Callable[[], bool]) -> None:
     deadline_s = SystemClock().monotonic_s() + PATIENCE_S
     while not is_so():
@@ -99,8 +165,9 @@ def test_a_blob_is_as_safe_as_another_when_as_many_nodes_may_be_lost(tmp_path: P
         assert fit.is_as_safe(coded, copied)
         assert not fit.is_as_safe(copied, other)
 
-        # Who is away has neither, and isn't waited for.
+        # A node that is down may still hold a fragment of the old blob.
         own.delete(other)
+        assert fit.is_as_safe(coded, other)
         made.nodes[4].stop()
         made.clients[0][3]._look()
-        assert fit.is_as_safe(coded, other)
+        assert not fit.is_as_safe(coded, other)

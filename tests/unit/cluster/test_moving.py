@@ -7,10 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.cluster.coded_blobs import own_number
-from rucket.cluster.erasure import Profile, coder_for
-from rucket.cluster.excess_copies import SETTLED_S
+from rucket.cluster.census import stored_number
 from rucket.cluster.placement import Policy
+from rucket.cluster.surplus_removal import SETTLED_S
 from rucket.model.names import BlobId
 from rucket.runtime.system import SystemRandom
 from rucket.state.rows import find_object_with_content
@@ -70,11 +69,9 @@ class _Moving:
                         keeping.own.open(blob_id)
                 elif coding is None:
                     assert read(keeping.own, blob_id) == data
-                else:
-                    holders = keeping.members.map.fragment_holders(blob_id, sum(coding))
-                    number = own_number(coder_for(Profile(*coding)), keeping.own, blob_id)
-                    assert number is not None
-                    assert holders[number] == keeping.node.name
+            if coding is not None:
+                numbers = {stored_number(keeping.own, blob_id) for keeping in self.keepings}
+                assert numbers - {None} == set(range(sum(coding)))
             assert read(self.cluster.blobs[0], blob_id) == data
 
 
@@ -189,9 +186,8 @@ def test_fewer_nodes_than_fragments_have_different_ones(tmp_path: Path) -> None:
 
             assert [keeping.missing for keeping in left] == [(0, 0)] * 3
             for blob_id in map(moving.blob_of, moving.data):
-                if (coding := coding_of(blob_id)) is not None:
-                    coder = coder_for(Profile(*coding))
-                    numbers = {own_number(coder, keeping.own, blob_id) for keeping in left}
+                if coding_of(blob_id) is not None:
+                    numbers = {stored_number(keeping.own, blob_id) for keeping in left}
                     assert len(numbers - {None}) == 3
 
 
@@ -203,9 +199,8 @@ def test_what_is_to_be_written_anew_stays_where_it_is(moving: _Moving) -> None:
     blob_ids = [moving.blob_of(key) for key in moving.data if int(key) % 3]
 
     def numbers() -> list[int | None]:
-        coder = coder_for(Profile(3, 2))
         nodes = moving.cluster.nodes[:5]
-        return [own_number(coder, node.own, blob_id) for blob_id in blob_ids for node in nodes]
+        return [stored_number(node.own, blob_id) for blob_id in blob_ids for node in nodes]
 
     before = numbers()
     moving.cluster.set_nodes(names, leaving=names[4:])

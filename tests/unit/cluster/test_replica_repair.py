@@ -229,3 +229,29 @@ def test_what_nobody_has_is_said_after_a_while(keeping: Keeping) -> None:
     keeping.run(later_s=LOST_AFTER_S)
 
     assert (keeping.missing, keeping.lost_count) == ((0, 0), 1)
+
+
+def test_a_lost_object_is_logged_by_key_and_counted_until_it_is_deleted(
+    keeping: Keeping, caplog: pytest.LogCaptureFixture
+) -> None:
+    """A later comparison does not count the same blob again."""
+    keeping.put("photos/cat.jpg", new_file_blob_id(0, SystemRandom()), 4)
+    for later_s in (60, LOST_AFTER_S, COMPARISON_INTERVAL_S, LOST_AFTER_S):
+        keeping.run(later_s)
+
+    assert caplog.text.count("/photos/cat.jpg' is LOST") == 1
+    assert (keeping.lost_count, keeping.unrecoverable_count) == (1, 1)
+    keeping.delete("photos/cat.jpg")
+    keeping.run()
+    assert keeping.unrecoverable_count == 0
+
+
+def test_the_count_is_unknown_until_a_current_index_has_been_compared(keeping: Keeping) -> None:
+    """An empty node whose index is still empty has found nothing missing."""
+    keeping.is_current = False
+    keeping.run()
+    assert (keeping.missing, keeping.is_counted) == ((0, 0), False)
+
+    keeping.is_current = True
+    keeping.run()
+    assert keeping.is_counted

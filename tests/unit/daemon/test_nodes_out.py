@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
@@ -11,10 +12,11 @@ import pytest
 from rucket.cluster.absences import Absences
 from rucket.cluster.members import Members
 from rucket.daemon import nodes_out
-from rucket.daemon.nodes_out import decide_who_is_out
-from rucket.model.errors import InvalidRequest
+from rucket.daemon.nodes_out import OwnState, decide_who_is_out
+from rucket.model.errors import DeviceUnavailableError, InvalidRequest
 from rucket.model.names import ID_SIZE_BYTES
-from rucket.ports.cluster import ClusterView, MemberView
+from rucket.observe.repair_metrics import RepairMetrics
+from rucket.ports.cluster import ClusterView, MemberView, NodeReport
 from rucket.ports.copies import Room
 from rucket.ports.index import Table
 from rucket.service.cluster_administration import announce_maintenance
@@ -33,20 +35,32 @@ class _Region(FakeCluster):
     """One of whose nodes can't be reached."""
 
     leader = "one"
+    roles = ("leader", "follower", "follower", "unreachable")
+    view_count = 0
 
     async def view(self) -> ClusterView:
-        roles = ("leader", "follower", "follower", "unreachable")
-        members = tuple(MemberView(*each, None) for each in zip(NAMES, roles, strict=True))
+        self.view_count += 1
+        members = tuple(MemberView(*each, None) for each in zip(NAMES, self.roles, strict=True))
         return ClusterView("one", self.leader, 7, is_ready=True, members=members)
 
 
-def _way(node: Any) -> Any:
+_AGREEING = {"two": NodeReport(down=("four",)), "three": NodeReport(down=("four",))}
+
+
+def _way(reports: dict[str, NodeReport | None], node: Any) -> Any:
+    def report() -> NodeReport | None:
+        if node.name not in reports:
+            raise DeviceUnavailableError(f"node {node.name} is down")
+        return reports[node.name]
+
     return SimpleNamespace(
-        name=node.name, is_away=node.name == "four", room=lambda: Room(used_bytes=1, size_bytes=2)
+        name=node.name, is_away=node.name not in reports, room=lambda: Room(1, 2), report=report
     )
 
 
-async def _out(region: _Region, *, version: int = 3) -> tuple[Gateway, list[str]]:
+async def _out(
+    region: _Region, *, version: int = 3, reports: dict[str, NodeReport | None] = _AGREEING
+) -> tuple[Gateway, list[str]]:
     """Which nodes are out after a while."""
     gateway = gateway_of(region)
     index: Any = gateway.index
@@ -56,18 +70,27 @@ async def _out(region: _Region, *, version: int = 3) -> tuple[Gateway, list[str]
     index.put(Table.META, CLUSTER_VERSION, version.to_bytes(2, "big"))
     with index.snapshot() as snapshot:
         nodes = cluster_nodes(snapshot)
-    members = Members("one", _way)
+    members = Members("one", partial(_way, reports))
     members.update(nodes)
+    own = OwnState(lambda: Room(1, 2), lambda: True, RepairMetrics())
     deciding = asyncio.ensure_future(
-        decide_who_is_out(gateway, index, members, Absences(60.0, 0.85), lambda: Room(1, 2))
+        decide_who_is_out(gateway, index, members, Absences(60.0, 0.85), own)
     )
     for _ in range(3):
-        await asyncio.sleep(0.05)
+        await _await_rounds(region)
         gateway.clock.now_ms += 61_000  # type: ignore[attr-defined]
-    await asyncio.sleep(0.05)
+    await _await_rounds(region)
     deciding.cancel()
     with index.snapshot() as snapshot:
         return gateway, [node.name for node in cluster_nodes(snapshot) if node.is_out]
+
+
+async def _await_rounds(region: _Region) -> None:
+    """Returns once a whole round of the watch has run."""
+    wanted = region.view_count + 2
+    async with asyncio.timeout(60):
+        while region.view_count < wanted:
+            await asyncio.sleep(0.005)
 
 
 @pytest.fixture(autouse=True)
@@ -81,6 +104,29 @@ def test_the_node_that_leads_takes_another_one_for_out() -> None:
     follower = _Region()
     follower.leader = "two"
     assert asyncio.run(_out(follower))[1] == []
+
+
+@pytest.mark.parametrize(
+    ("reports", "out"),
+    [
+        ({}, []),
+        ({"two": NodeReport(), "three": NodeReport()}, []),
+        ({"two": NodeReport(), "three": NodeReport(down=("four",))}, ["four"]),
+        ({"two": None, "three": None}, ["four"]),
+        (
+            {"two": NodeReport(), "three": NodeReport(), "four": NodeReport(has_storage=False)},
+            ["four"],
+        ),
+    ],
+    ids=["no blob port", "others reach it", "majority", "earlier release", "no usable device"],
+)
+def test_the_view_of_the_leader_alone_marks_no_node_as_out(
+    reports: dict[str, NodeReport | None], out: list[str]
+) -> None:
+    """Most live nodes must agree, unless the node itself reports that it has no storage."""
+    region = _Region()
+    region.roles = ("leader", "follower", "follower", "follower")
+    assert asyncio.run(_out(region, reports=reports))[1] == out
 
 
 def test_nothing_of_it_is_in_the_log_before_all_nodes_know_it() -> None:

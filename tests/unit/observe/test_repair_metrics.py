@@ -30,7 +30,9 @@ def test_what_is_missing_and_what_was_fetched_is_told() -> None:
 def test_what_is_to_be_written_anew_is_work_like_what_is_missing() -> None:
     """Who waits until nothing is missing waits for both."""
     told = list[NodeWork]()
-    metrics = RepairMetrics(told.append)
+    metrics = RepairMetrics(lambda report: told.append(report.work))
+    metrics.is_behind_by(0)
+    told.clear()
 
     metrics.is_unfit(3)
     metrics.is_missing(2, 200)

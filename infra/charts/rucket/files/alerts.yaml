@@ -233,12 +233,12 @@ groups:
           description: They aren't written anew. The log of the node that leads says why.
           runbook: docs/operations/cluster.md#adding-and-removing-nodes
       - alert: RucketBlobsLost
-        expr: increase(rucket_repair_lost_blobs_total[1h]) > 0
+        expr: rucket_repair_unrecoverable_blobs > 0 or increase(rucket_repair_lost_blobs_total[1h]) > 0
         labels: {severity: critical}
         annotations:
           summary: Blobs of region {{ $labels.region }} are lost
-          description: No node has them. The log of node {{ $labels.node }} names them; restore a backup.
-          runbook: docs/operations/backup.md#backup-and-restore
+          description: Node {{ $labels.node }} has found unrecoverable objects. List them with rucket cluster lost-objects, and restore them from a backup.
+          runbook: docs/operations/cluster.md#lost-objects
 
   - name: rucket-replication
     rules:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from collections import Counter
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -345,10 +346,37 @@ def test_half_a_copy_that_a_crash_left_is_replaced(devices: Devices) -> None:
     assert _read(blobs, blob_id) == b"data"
 
 
-def test_a_copy_is_refused_where_nobody_would_look_for_it(devices: Devices) -> None:
-    """Its device has failed, and the others aren't asked for it."""
+def test_an_intact_copy_is_never_overwritten(devices: Devices) -> None:
+    """A fragment with another number has the same id."""
     blobs = devices.process()
-    devices.break_(3, Fault.READ_ONLY)
+    blob_id = new_file_blob_id(2, SystemRandom())
+    _take_copy(blobs, blob_id, b"fragment 1")
+
+    _take_copy(blobs, blob_id, b"fragment 2")
+
+    assert _read(blobs, blob_id) == b"fragment 1"
+
+
+def test_a_copy_for_a_lost_device_is_stored_on_another_one(devices: Devices) -> None:
+    """A process that was started before the loss finds it and can delete it."""
+    blobs, other = devices.process(), devices.process()
+    blob_id = new_file_blob_id(3, SystemRandom())
+    shutil.rmtree(devices.paths[3])
+
+    assert blobs.lost_devices() == {3}
+    _take_copy(blobs, blob_id, b"data")
+
+    assert _read(other, blob_id) == b"data"
+    other.delete(blob_id)
+    assert blobs.list_ids(None, 10) == []
+
+
+def test_a_copy_is_refused_when_all_devices_have_failed(devices: Devices) -> None:
+    """The node then reports that it has no storage."""
+    blobs = devices.process()
+    for number in devices.paths:
+        devices.break_(number, Fault.READ_ONLY)
 
     with pytest.raises(DeviceUnavailableError, match="no device takes a replica"):
         _take_copy(blobs, new_file_blob_id(3, SystemRandom()), b"data")
+    assert not blobs.accepts_copies()

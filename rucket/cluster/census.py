@@ -1,0 +1,159 @@
+"""Asks the nodes which replicas and fragments of some blobs they hold.
+
+Every decision about redundancy is based on a census. A census counts distinct fragment numbers,
+because two nodes with the same fragment contribute only one fragment to a read.
+"""
+
+from __future__ import annotations
+
+from contextlib import closing, suppress
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final
+
+from rucket.cluster.erasure import HEADER_SIZE_BYTES, Profile, coder_for
+from rucket.model.errors import CorruptionError, DeviceError
+from rucket.ports.copies import BlobHead
+from rucket.store.blobs.blob_ids import coding_of
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Sequence
+
+    from rucket.cluster.members import Members
+    from rucket.model.names import BlobId
+    from rucket.ports.blobs import Blobs
+    from rucket.ports.copies import Member
+
+BLOBS_PER_CENSUS: Final = 200
+"""A batch of this size takes about two seconds on a hard disk with a cold cache."""
+
+REPLICA: Final = -1
+"""Takes the place of the fragment number for a blob that is not erasure-coded."""
+
+
+@dataclass(slots=True)
+class Census:
+    """What the nodes hold of one blob.
+
+    Attributes:
+        numbers: the fragment number, or `REPLICA`, of each node that holds a readable file.
+        unreachable: the nodes that were asked and did not respond.
+        size_bytes: the size of one fragment or replica, or 0 if no node holds any.
+    """
+
+    blob_id: BlobId
+    numbers: dict[str, int] = field(default_factory=dict)
+    unreachable: set[str] = field(default_factory=set)
+    size_bytes: int = 0
+
+    def count(self, without: Collection[str] = ()) -> int:
+        """The number of distinct fragments, or of replicas, on the nodes other than `without`."""
+        held = [number for name, number in self.numbers.items() if name not in without]
+        return len(held) if coding_of(self.blob_id) is None else len(set(held))
+
+    @property
+    def spare_count(self) -> int:
+        """How many fragments or replicas may be lost. Negative if the blob is unreadable."""
+        return self.count() - required_count(self.blob_id)
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the blob is unreadable although every node has responded."""
+        return self.spare_count < 0 and not self.unreachable
+
+    def is_complete_on(self, names: Sequence[str]) -> bool:
+        """Whether each of these nodes holds a replica, or a fragment that the others lack."""
+        return bool(names) and self.count(without=self.numbers.keys() - set(names)) == len(names)
+
+
+def required_count(blob_id: BlobId) -> int:
+    """How many distinct fragments, or how many replicas, a read of the blob needs."""
+    coding = coding_of(blob_id)
+    return 1 if coding is None else coding[0]
+
+
+def full_spare(blob_id: BlobId, copy_count: int) -> int:
+    """The `Census.spare_count` of a fully redundant blob."""
+    coding = coding_of(blob_id)
+    return copy_count - 1 if coding is None else coding[1]
+
+
+def take_census(
+    own: Blobs,
+    members: Members,
+    blob_ids: Sequence[BlobId],
+    is_asked: Callable[[str, BlobId], bool] = lambda _name, _blob_id: True,
+) -> list[Census]:
+    """Takes the census of each blob. Blocks, for a bounded time for each node.
+
+    Args:
+        own: the blobs of this node alone.
+        is_asked: whether a node is asked about a blob. By default all nodes are asked.
+    """
+    found = [Census(blob_id) for blob_id in blob_ids]
+    for census in found:
+        if is_asked(members.own, census.blob_id):
+            try:
+                _record(census, members.own, _own_head(own, census.blob_id))
+            except DeviceError:
+                census.unreachable.add(members.own)
+    for member in members.others:
+        asked = [each for each in found if is_asked(member.name, each.blob_id)]
+        for start in range(0, len(asked), BLOBS_PER_CENSUS):
+            _ask(member, asked[start : start + BLOBS_PER_CENSUS])
+    return found
+
+
+def stored_number(own: Blobs, blob_id: BlobId) -> int | None:
+    """The fragment number, or `REPLICA`, that this node holds. None if it has no readable file.
+
+    Raises:
+        DeviceError: the process is out of file descriptors or memory, so the result is unknown.
+    """
+    return _number_of(blob_id, _own_head(own, blob_id))
+
+
+def _own_head(own: Blobs, blob_id: BlobId) -> BlobHead | None:
+    try:
+        with closing(own.open(blob_id)) as reader:
+            is_coded = coding_of(blob_id) is not None
+            data = reader.read(0, HEADER_SIZE_BYTES) if is_coded else b""
+            return BlobHead(reader.size_bytes, data)
+    except (CorruptionError, FileNotFoundError):
+        return None
+    except DeviceError as error:
+        if error.is_exhaustion:
+            raise
+        return None  # A file on a lost or unreadable device provides no redundancy.
+
+
+def _ask(member: Member, asked: Sequence[Census]) -> None:
+    coded = [each for each in asked if coding_of(each.blob_id) is not None]
+    replicated = [each for each in asked if coding_of(each.blob_id) is None]
+    try:
+        heads = member.heads([each.blob_id for each in coded]) if coded else []
+        sizes = member.sizes([each.blob_id for each in replicated]) if replicated else []
+    except DeviceError:
+        for census in asked:
+            census.unreachable.add(member.name)
+        return
+    heads += [None if size_bytes is None else BlobHead(size_bytes, b"") for size_bytes in sizes]
+    for census, head in zip(coded + replicated, heads, strict=True):
+        _record(census, member.name, head)
+
+
+def _record(census: Census, name: str, head: BlobHead | None) -> None:
+    number = _number_of(census.blob_id, head)
+    if head is not None and number is not None:
+        census.numbers[name] = number
+        census.size_bytes = head.size_bytes
+
+
+def _number_of(blob_id: BlobId, head: BlobHead | None) -> int | None:
+    if head is None:
+        return None
+    coding = coding_of(blob_id)
+    if coding is None:
+        return REPLICA
+    with suppress(CorruptionError):
+        return coder_for(Profile(*coding)).look_at(head.data).number
+    return None

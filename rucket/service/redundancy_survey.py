@@ -1,0 +1,169 @@
+"""Surveys the actual redundancy of all referenced blobs, by asking the nodes what they hold.
+
+The time of a survey is proportional to the number of blobs, and its memory is bounded.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from rucket.model.names import BlobId
+from rucket.model.records import NodeState
+from rucket.ports.index import Table
+from rucket.state.blob_users import BlobUser, BlobUserSearch
+from rucket.state.rows import cluster_nodes, reference_count
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Sequence
+
+    from rucket.ports.cluster import BlobRedundancy
+    from rucket.service.gateway import Gateway
+
+LOST_BLOBS_PER_PAGE: Final = 1000
+RECHECK_DELAYS_S: Final = (0.25, 1.0)
+"""A new blob reaches its last nodes shortly after its commit, so a finding is checked again."""
+
+_BLOBS_PER_BATCH: Final = 200
+
+
+class Survey(msgspec.Struct, frozen=True):
+    """The result of a survey.
+
+    Attributes:
+        findings: the blobs that matched, in the order of their ids.
+        checked_count: the number of blobs that were examined.
+        next: the position at which to continue, or None if all blobs were examined.
+    """
+
+    findings: tuple[BlobRedundancy, ...]
+    checked_count: int
+    next: bytes | None
+
+
+class AffectedObject(msgspec.Struct, frozen=True):
+    """An object version or an uploaded part, with the redundancy of its weakest blob.
+
+    Attributes:
+        required_count, present_count, remaining_count, unreachable: see `BlobRedundancy`.
+    """
+
+    bucket: str
+    key: str
+    version_id: str
+    upload_id: str
+    part_number: int
+    blob_id: str
+    required_count: int
+    present_count: int
+    remaining_count: int
+    unreachable: tuple[str, ...]
+
+
+class LostObjects(msgspec.Struct, frozen=True):
+    """A page of the objects that cannot be read.
+
+    An object is lost if its `unreachable` is empty. Otherwise those nodes may hold what is missing.
+
+    Attributes:
+        next: the `after` parameter of the next page, or empty on the last page.
+    """
+
+    objects: tuple[AffectedObject, ...]
+    next: str
+
+
+async def survey(
+    gateway: Gateway,
+    is_finding: Callable[[BlobRedundancy], bool],
+    finding_count_max: int,
+    excluded: Collection[str] = (),
+    start: bytes = b"",
+) -> Survey:
+    """Examines blobs until it has `finding_count_max` findings or has reached the end.
+
+    The caller has passed a read barrier. Nodes that have been removed do not count, even if they
+    still respond.
+    """
+    findings: list[BlobRedundancy] = []
+    checked_count, position = 0, start
+    while len(findings) < finding_count_max:
+        with gateway.index.snapshot() as snapshot:
+            rows = snapshot.scan(Table.BLOB_REFERENCES, position, None, _BLOBS_PER_BATCH)
+        if not rows:
+            return Survey(tuple(findings), checked_count, None)
+        found = await _examine(gateway, [key for key, _ in rows], is_finding, excluded)
+        for delay_s in RECHECK_DELAYS_S:
+            if found:
+                await gateway.tasks.sleep(delay_s)
+                blob_ids = [each.blob_id for each in found]
+                found = await _examine(gateway, blob_ids, is_finding, excluded)
+        findings += found
+        checked_count, position = checked_count + len(rows), rows[-1][0] + b"\0"
+    return Survey(tuple(findings), checked_count, position)
+
+
+async def _examine(
+    gateway: Gateway,
+    blob_ids: Sequence[bytes],
+    is_finding: Callable[[BlobRedundancy], bool],
+    excluded: Collection[str],
+) -> list[BlobRedundancy]:
+    assert gateway.cluster is not None, "only clusters are surveyed"
+    assert gateway.repair_backlog is not None, "only clusters are surveyed"
+    with gateway.index.snapshot() as snapshot:
+        nodes = {node.name for node in cluster_nodes(snapshot) if node.state is not NodeState.GONE}
+    measured = await gateway.tasks.run_blocking(
+        gateway.repair_backlog.redundancy, [BlobId(each) for each in blob_ids], nodes, excluded
+    )
+    found = list(filter(is_finding, measured))
+    if not found:
+        return []
+    await gateway.cluster.read_barrier()  # A blob may have been deleted and collected meanwhile.
+    with gateway.index.snapshot() as snapshot:
+        return [each for each in found if reference_count(snapshot, each.blob_id)]
+
+
+async def affected_objects(
+    gateway: Gateway, blobs: Sequence[BlobRedundancy]
+) -> list[AffectedObject]:
+    """The objects that reference the blobs, sorted by bucket and key. Reads all object rows."""
+    if not blobs:
+        return []
+    search = BlobUserSearch(gateway.index, [BlobId(blob.blob_id) for blob in blobs], None)
+    while not search.is_complete:
+        search.look_on()
+        await gateway.tasks.sleep(0)
+    weakest: dict[BlobUser, BlobRedundancy] = {}
+    for blob in sorted(blobs, key=lambda each: each.remaining_count - each.required_count):
+        for user in search.users.get(BlobId(blob.blob_id), ()):
+            weakest.setdefault(user, blob)
+    objects = (
+        AffectedObject(
+            user.bucket,
+            user.key,
+            user.version_id,
+            user.upload_id,
+            user.part_number,
+            blob.blob_id.hex(),
+            blob.required_count,
+            blob.present_count,
+            blob.remaining_count,
+            blob.unreachable,
+        )
+        for user, blob in weakest.items()
+    )
+    return sorted(objects, key=msgspec.structs.astuple)
+
+
+async def find_lost_objects(gateway: Gateway, start: bytes) -> LostObjects:
+    """Lists the objects with too few fragments or replicas on the reachable nodes."""
+    found = await survey(
+        gateway,
+        lambda blob: blob.present_count < blob.required_count,
+        LOST_BLOBS_PER_PAGE,
+        start=start,
+    )
+    objects = await affected_objects(gateway, found.findings)
+    return LostObjects(tuple(objects), (found.next or b"").hex())

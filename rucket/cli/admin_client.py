@@ -44,6 +44,9 @@ if TYPE_CHECKING:
     from rucket.ports.clock import Clock
 
 DEFAULT_ENDPOINT: Final = "http://127.0.0.1:9000"
+SURVEY_TIMEOUT_S: Final = 6 * 60 * 60.0
+"""For requests that examine every blob of a cluster."""
+
 TIMEOUT_S: Final = 60.0
 """Longer than a server waits for other nodes, so that it says itself what is wrong."""
 
@@ -109,6 +112,7 @@ class AdminClient:
         body: dict[str, Any] | None = None,
         prefix: str = _PREFIX,
         query: dict[str, str] | None = None,
+        timeout_s: float | None = None,
     ) -> Any:
         """Sends a request.
 
@@ -116,6 +120,7 @@ class AdminClient:
             path: the segments below the prefix, as they are called.
             body: sent as JSON.
             prefix: what all paths of the part of the API begin with.
+            timeout_s: how long to wait for the response. The default is `TIMEOUT_S`.
 
         Returns:
             The answer's JSON; None where there is none.
@@ -148,14 +153,15 @@ class AdminClient:
         # On this machine a proxy of the environment would only be in the way.
         proxies = ProxyHandler({} if _is_local(self._endpoint) else None)
         opener = build_opener(proxies, _HttpHandler, _HttpsHandler(self._trust), _NoRedirects)
+        timeout_s = timeout_s or TIMEOUT_S
         try:
-            with opener.open(request, timeout=TIMEOUT_S) as answer:
+            with opener.open(request, timeout=timeout_s) as answer:
                 return _json(answer.read())
         except HTTPError as refusal:
             raise _refused(refusal) from None
         except TimeoutError as error:
             raise OperatingError(
-                f"{url} took the request, but didn't answer within {TIMEOUT_S:g} s: it may have "
+                f"{url} took the request, but didn't answer within {timeout_s:g} s: it may have "
                 "been carried out. See the server's log"
             ) from error
         except (OSError, HTTPException) as error:

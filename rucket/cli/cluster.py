@@ -8,7 +8,8 @@ from typing import Annotated, Any, Final, TypeAlias
 
 import typer
 
-from rucket.cli.admin_client import CLUSTER_PREFIX
+from rucket.cli import cluster_safety
+from rucket.cli.admin_client import CLUSTER_PREFIX, SURVEY_TIMEOUT_S
 from rucket.cli.admin_options import (
     Column,
     ConfigOption,
@@ -79,6 +80,7 @@ _KEEP_EPILOG = """\b
   rucket cluster keep-blobs -d /var/lib/rucket --yes
 """
 
+_UNKNOWN: Final = "unknown"
 _BACKLOG: Final = ("missing", "bytes", "surplus", "unseen")
 _SECONDS: Final = {"s": 1, "m": 60, "h": 60 * 60, "d": 24 * 60 * 60}
 
@@ -142,8 +144,8 @@ def list_nodes(
         "health": "health",
         "behind": "behind_entries",
         "location": "location",
-        "missing": lambda node: node["work"] and node["work"][0],
-        "surplus": lambda node: node["work"] and node["work"][2],
+        "missing": lambda node: _missing(node["work"], is_counting=node.get("is_counting", False)),
+        "surplus": lambda node: node["work"][2] if node["work"] else _UNKNOWN,
     }
     print_table(answer["nodes"], columns)
     placement = answer.get("placement", {})
@@ -199,11 +201,19 @@ def remove_node(
 
     Keep it running until list-nodes doesn't show it any more: its data moves to other nodes first.
 
-    --force is for a lost node. It is refused while the node answers, unless three other nodes do.
+    --force is for a lost node. If the node is reachable, --force is refused unless three other
+    nodes are reachable and safe-to-destroy agrees.
     """
     query = {"force": str(is_lost).lower(), "dry_run": str(is_planned).lower()}
     client = connect(endpoint, config)
-    answer = client.request("DELETE", "nodes", name, prefix=CLUSTER_PREFIX, query=query)
+    answer = client.request(
+        "DELETE",
+        "nodes",
+        name,
+        prefix=CLUSTER_PREFIX,
+        query=query,
+        timeout_s=SURVEY_TIMEOUT_S if is_lost else None,
+    )
     _print_change(answer, "is gone" if is_lost else "is leaving; its data moves to others", output)
     if not (is_lost or answer.get("is_there", True)):
         typer.echo(
@@ -211,6 +221,13 @@ def remove_node(
             "use --force",
             err=True,
         )
+
+
+app.command("ok-to-stop", epilog=cluster_safety.OK_TO_STOP_EPILOG)(cluster_safety.ok_to_stop)
+app.command("safe-to-destroy", epilog=cluster_safety.SAFE_TO_DESTROY_EPILOG)(
+    cluster_safety.safe_to_destroy
+)
+app.command("lost-objects")(cluster_safety.lost_objects)
 
 
 @app.command(epilog=_MAINTENANCE_EPILOG)
@@ -328,7 +345,8 @@ def rebalance(
     print_fields({"moving": "paused" if answer["is_paused"] else "goes on"})
     typer.echo()
     rows = [
-        {"node": name, **{title: f"{count:,}" for title, count in zip(_BACKLOG, work, strict=True)}}
+        {title: f"{count:,}" for title, count in zip(_BACKLOG, work, strict=True)}
+        | {"node": name, "missing": _missing(work, is_counting=name in answer.get("counting", ()))}
         for name, work in answer["nodes"].items()
     ]
     print_table(rows, {title: title for title in ("node", *_BACKLOG)})
@@ -386,6 +404,13 @@ def keep_blobs(
         typer.echo("nothing was changed: --yes does it")
         raise typer.Exit(1)
     typer.echo(f"done; the node's other files are kept in {kept}")
+
+
+def _missing(work: list[int] | None, *, is_counting: bool) -> str:
+    """The number of missing blobs. An incomplete count is a lower bound, and never shown as 0."""
+    if work is None or (is_counting and not work[0]):
+        return _UNKNOWN
+    return f"{work[0]}+" if is_counting else str(work[0])
 
 
 def _seconds(text: str) -> int:

@@ -1,0 +1,148 @@
+"""The ``rucket cluster`` commands that survey redundancy."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Final, TypeAlias
+
+import typer
+
+from rucket.cli.admin_client import CLUSTER_PREFIX, SURVEY_TIMEOUT_S
+from rucket.cli.admin_options import (
+    Column,
+    ConfigOption,
+    EndpointOption,
+    Format,
+    FormatOption,
+    connect,
+    print_json,
+    print_table,
+)
+
+OK_TO_STOP_EPILOG: Final = """\b
+  rucket cluster ok-to-stop node-2
+  rucket cluster ok-to-stop node-2 node-5 -f json
+"""
+
+SAFE_TO_DESTROY_EPILOG: Final = """\b
+  rucket cluster safe-to-destroy node-2
+  rucket cluster safe-to-destroy node-2 --strict
+"""
+
+NodesArgument: TypeAlias = Annotated[
+    list[str], typer.Argument(metavar="NODE...", help="The names of the nodes.")
+]
+
+
+def ok_to_stop(
+    names: NodesArgument,
+    endpoint: EndpointOption = None,
+    config: ConfigOption = None,
+    output: FormatOption = Format.TEXT,
+) -> None:
+    """Check whether the cluster can serve reads and writes while these nodes are stopped.
+
+    The exit code is 0 if it can, and 1 if it cannot or if the check fails.
+    """
+    answer = connect(endpoint, config).request(
+        "GET",
+        "ok-to-stop",
+        prefix=CLUSTER_PREFIX,
+        query={"nodes": ",".join(names)},
+        timeout_s=SURVEY_TIMEOUT_S,
+    )
+    _print_verdict(answer, "OK to stop", output)
+
+
+def safe_to_destroy(
+    names: NodesArgument,
+    *,
+    is_strict: Annotated[
+        bool, typer.Option("--strict", help="Require full redundancy without these nodes.")
+    ] = False,
+    endpoint: EndpointOption = None,
+    config: ConfigOption = None,
+    output: FormatOption = Format.TEXT,
+) -> None:
+    """Check whether the data of these nodes can be erased.
+
+    That is safe if a quorum remains and every object keeps a spare fragment or replica on other
+    nodes. The exit code is 0 if it is safe, and 1 if it is not or if the check fails.
+    """
+    answer = connect(endpoint, config).request(
+        "GET",
+        "safe-to-destroy",
+        prefix=CLUSTER_PREFIX,
+        query={"nodes": ",".join(names), "strict": str(is_strict).lower()},
+        timeout_s=SURVEY_TIMEOUT_S,
+    )
+    _print_verdict(answer, "safe to destroy", output)
+
+
+def lost_objects(
+    endpoint: EndpointOption = None,
+    config: ConfigOption = None,
+    output: FormatOption = Format.TEXT,
+) -> None:
+    """List the objects that have too few fragments or replicas to be read.
+
+    An object is lost if all nodes have responded, and unavailable if a node that is down may hold
+    what is missing. The exit code is 0 if there are no such objects, and 1 otherwise.
+    """
+    client, after = connect(endpoint, config), ""
+    found: dict[tuple[str, ...], dict[str, Any]] = {}
+    while True:
+        page = client.request(
+            "GET",
+            "lost-objects",
+            prefix=CLUSTER_PREFIX,
+            query={"after": after},
+            timeout_s=SURVEY_TIMEOUT_S,
+        )
+        for each in page["objects"]:  # A multipart object can appear on several pages.
+            found.setdefault((each["bucket"], _describe(each), each["version_id"]), each)
+        if not (after := page["next"]):
+            break
+    objects = [found[name] for name in sorted(found)]
+    if output is Format.JSON:
+        print_json({"objects": objects})
+    elif objects:
+        print_table(objects, _columns() | {"state": _state})
+    else:
+        typer.echo("No objects are lost.")
+    raise typer.Exit(1 if objects else 0)
+
+
+def _print_verdict(answer: dict[str, Any], action: str, output: Format) -> None:
+    nodes = ", ".join(answer["nodes"])
+    if output is Format.JSON:
+        print_json(answer)
+    elif answer["is_safe"]:
+        typer.echo(f"It is {action} {nodes}. Blobs checked: {answer['checked_blobs']:,}.")
+    else:
+        typer.echo("\n".join([f"It is NOT {action} {nodes}.", *answer["reasons"]]))
+        if answer["objects"]:
+            typer.echo()
+            print_table(answer["objects"], _columns() | {"remaining": "remaining_count"})
+    raise typer.Exit(0 if answer["is_safe"] else 1)
+
+
+def _columns() -> dict[str, Column]:
+    return {
+        "bucket": "bucket",
+        "key": _describe,
+        "version": "version_id",
+        "required": "required_count",
+        "present": "present_count",
+    }
+
+
+def _describe(each: dict[str, Any]) -> str:
+    if each["upload_id"]:
+        return f"(part {each['part_number']} of upload {each['upload_id']})"
+    key: str = each["key"]
+    return key if key.isprintable() else repr(key)
+
+
+def _state(each: dict[str, Any]) -> str:
+    down = ", ".join(each["unreachable"])
+    return f"unavailable (down: {down})" if down else "lost"

@@ -484,6 +484,8 @@ class Cluster:
         for node in self.nodes.values():
             if node.log is not None:
                 self._agreement.look_at(node.name, node.log)
+                if trouble := node.log._divergence.trouble:
+                    raise DivergedError(f"{node.name} sees a conflict: {trouble}")
         self.counts["terms"] = self._agreement.term_count
 
     async def run(self, tasks: SimulatedTasks) -> None:

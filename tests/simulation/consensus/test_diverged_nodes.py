@@ -37,7 +37,7 @@ class Fork:
         extra_terms: how many more elections the first history has.
         is_restarted: whether the diverged nodes were down, or only cut off.
         is_clock_ahead: whether a clock error made both histories use the same timestamps.
-        node_count: with four nodes, a learner diverges too.
+        node_count: with four nodes, a learner diverges too. With five, two voters do.
         is_learner_alone: whether only that learner returns.
     """
 
@@ -61,6 +61,7 @@ FORKS = {
     "cut off": Fork(30, is_restarted=False),
     "same timestamps": Fork(LOST_COUNT, is_clock_ahead=True),
     "voter and learner": Fork(3, node_count=4),
+    "two of five voters": Fork(3, node_count=5),
     "learner behind": Fork(30, node_count=4, is_learner_alone=True),
     "learner level": Fork(LOST_COUNT, is_clock_ahead=True, node_count=4, is_learner_alone=True),
     "learner ahead": Fork(0, node_count=4, is_learner_alone=True),
@@ -87,7 +88,8 @@ async def _fork(
     await _begin(cluster, tasks)
     nodes = list(cluster.nodes.values())
     first = _leader(nodes)
-    majority = absent, restored = _voters(cluster, first)
+    majority = _voters(cluster, first)[: len(first.log.members) // 2 + 1]
+    *absent, restored = majority
     diverged = [node for node in nodes if node not in majority]
     if fork.is_clock_ahead:
         for node in nodes:
@@ -97,10 +99,11 @@ async def _fork(
         for node in nodes:
             node.machine.clock.leap(-3_600_000)
     await tasks.sleep(0.5)
-    cluster.part(absent)
+    for node in absent:
+        cluster.part(node)
     snapshot = _snapshot(restored)
     for _ in range(fork.is_term_reused + fork.extra_terms):
-        await _elect_again(tasks, [first, restored])
+        await _elect_again(tasks, [restored, *diverged])
     await _write_all(tasks, first, range(101, 101 + LOST_COUNT))
     await _until(tasks, lambda: all(_value(node, "x") == "110" for node in diverged))
     await tasks.sleep(5.5)  # The nodes save what they know about the restored voter's Raft log.
@@ -112,9 +115,10 @@ async def _fork(
             node.go_away(_AWAY_S)
     cluster._agreement = LogAgreement()
     _restore(restored, snapshot)
-    absent.process.kill()
+    for node in absent:
+        node.process.kill()
     await _until(tasks, lambda: all(node.log and node.log.is_ready for node in majority))
-    await _write_all(tasks, absent, range(201, 201 + fork.later_count))
+    await _write_all(tasks, restored, range(201, 201 + fork.later_count))
     await tasks.sleep(0.5)
     return majority, diverged
 

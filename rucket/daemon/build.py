@@ -111,6 +111,7 @@ if TYPE_CHECKING:
     from rucket.daemon.job_resources import JobResources
     from rucket.daemon.settings import Settings
     from rucket.jobs.runner import Job
+    from rucket.jobs.scrubbing import IndexRepairer
     from rucket.jobs.throttle import Throttle
     from rucket.model.names import BlobId
     from rucket.net.region_client import RegionClient
@@ -361,6 +362,7 @@ def build_scrubber(
     replace: Callable[[BlobId], None] | None,
     throttle: Throttle,
     resources: JobResources,
+    index_repair: IndexRepairer,
 ) -> Scrubber:
     """The scrubber, in the maintenance process. `replace` is that of `ScrubPorts`: None for a
     server on its own.
@@ -379,6 +381,7 @@ def build_scrubber(
         observer=ScrubMetrics(FindingKind),
         replace=replace,
         first_share=_share_of(settings.cluster.node_id) if settings.cluster.is_on else 0.0,
+        index_repair=index_repair,
     )
     scrub = settings.storage.scrub
     pace = ScrubPace(scrub.cycle_days * _SECONDS_PER_DAY, scrub.max_bytes_per_s, throttle)

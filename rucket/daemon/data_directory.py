@@ -22,6 +22,7 @@
     state/scrub.json     how far the scrubber has come
     state/members.json   the nodes of a cluster that found each other
     state/damage.json    damaged metadata that is about to be set aside
+    state/index-repair.json  the progress of an automatic repair of the index
     state/cursors/       how far consumers of the log have come
     state/access-logs/   access logs of buckets that haven't been delivered yet
     state/garbage.lock   locked by backups, so that no blob goes meanwhile
@@ -124,6 +125,7 @@ class DataDirectory:
         self.scrub_cursor = posixpath.join(root, "state", "scrub.json")
         self.members = posixpath.join(root, "state", "members.json")
         self.damage_note = posixpath.join(root, "state", "damage.json")
+        self.index_repair = posixpath.join(root, "state", "index-repair.json")
         self.log_cursors = posixpath.join(root, "state", "cursors")
         self.access_logs = posixpath.join(root, "state", "access-logs")
         self.garbage_gate = posixpath.join(root, "state", "garbage.lock")

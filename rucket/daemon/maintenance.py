@@ -32,6 +32,7 @@ from rucket.daemon.copies import build_absent_count, build_replica_repair, room_
 from rucket.daemon.current_index import CurrentIndex
 from rucket.daemon.devices import DeviceWatch
 from rucket.daemon.garbage_gate import GarbageGate
+from rucket.daemon.index_repair import IndexRepair
 from rucket.daemon.job_resources import JobResources
 from rucket.daemon.member_search import FoundCluster, follow_members
 from rucket.daemon.nodes_out import OwnState, decide_who_is_out
@@ -41,6 +42,7 @@ from rucket.daemon.run_files import jobs_file
 from rucket.daemon.scheduled_backups import backup_job
 from rucket.daemon.span_delivery import trace_background_work
 from rucket.daemon.stored_counter import StoredCounter
+from rucket.disk.os_disk import OsDisk
 from rucket.jobs.compaction import close_removed_segments
 from rucket.jobs.garbage import GarbageCollector, garbage_job, orphans_job
 from rucket.jobs.garbage_age import watch_garbage
@@ -121,9 +123,11 @@ async def main(
         build_log_delivery(settings, gateway).job(),
         *replication,
     ]
+    index_repair = IndexRepair(settings.storage.directory, OsDisk(), is_member=cluster is not None)
     if settings.storage.scrub.enabled:
         replace = None if copies is None else copies.repairer.replace
-        jobs.append(build_scrubber(settings, gateway, replace, throttle, resources).job())
+        scrubber = build_scrubber(settings, gateway, replace, throttle, resources, index_repair)
+        jobs.append(scrubber.job())
     jobs.append(build_events(settings, parts, resources))
     rotation = build_rotation(settings, gateway)
     if rotation is not None:
@@ -168,6 +172,7 @@ async def main(
     tasks += [
         *(spawn(runner.run(job), job.title) for job in jobs),
         spawn(runner.follow_switches(), "job-switches"),
+        spawn(_stop_for_index_repair(parts, index_repair, stop), "index-repair"),
         spawn(watch_garbage(gateway, GarbageMetrics(), current_index), "garbage-age"),
         spawn(_tell_of_jobs(settings, parts, runner), "job-status"),
         *(
@@ -191,6 +196,7 @@ async def main(
     resources.close()
     if traces is not None:  # last, since it may wait
         await traces.close()
+    index_repair.raise_if_requested()
 
 
 # --- jobs
@@ -245,6 +251,15 @@ def _lifecycle(settings: Settings, parts: GatewayParts, streams: Sequence[Stream
 
 
 # --- watching jobs and the cluster
+
+
+async def _stop_for_index_repair(
+    parts: GatewayParts, repair: IndexRepair, stop: StopSignal
+) -> None:
+    cluster = parts.gateway.cluster
+    view = None if parts.cluster is None or cluster is None else cluster.view
+    await repair.request_when_safe(parts.tasks, parts.gateway.random, view)
+    stop.set()
 
 
 async def _tell_of_jobs(settings: Settings, parts: GatewayParts, runner: Runner) -> NoReturn:

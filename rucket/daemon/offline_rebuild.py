@@ -84,25 +84,31 @@ def rebuild_index(data_dir: Path, choice: RebuildChoice, progress: Progress) -> 
         StorageFullError, DeviceError: the disk doesn't let us. Nothing was changed.
     """
     with offline(data_dir, _NOT_RUNNING):
-        disk = OsDisk()
-        directory = DataDirectory(str(data_dir), disk)
-        disk.make_directory(posixpath.dirname(directory.index))
-        finish_replacement(disk, directory.index)
-        log = log_extent(disk, directory.log)
-        checkpoint = _choose(disk, directory, log, choice)
-        position = _position_after(log, checkpoint)
-        old_position = _position_shown(directory.index)
-        if not choice.accept_loss:
-            _refuse_loss(disk, directory, position, old_position)
-        start = 0 if checkpoint is None else checkpoint.position
-        try:
-            _build(disk, directory, checkpoint, position, progress)
-        except BaseException:
-            discard_unfinished(disk, directory.index)
-            raise
-        replace_index(disk, directory.index)
-        forget_checkpoints_after(disk, directory.checkpoints, position)
-        return Rebuilt(position, start, old_position)
+        return rebuild_locked_index(DataDirectory(str(data_dir), OsDisk()), choice, progress)
+
+
+def rebuild_locked_index(
+    directory: DataDirectory, choice: RebuildChoice, progress: Progress
+) -> Rebuilt:
+    """Like `rebuild_index`, for a caller that already holds the lock on the data directory."""
+    disk = OsDisk()
+    disk.make_directory(posixpath.dirname(directory.index))
+    finish_replacement(disk, directory.index)
+    log = log_extent(disk, directory.log)
+    checkpoint = _choose(disk, directory, log, choice)
+    position = _position_after(log, checkpoint)
+    old_position = _position_shown(directory.index)
+    if not choice.accept_loss:
+        _refuse_loss(disk, directory, position, old_position)
+    start = 0 if checkpoint is None else checkpoint.position
+    try:
+        _build(disk, directory, checkpoint, position, progress)
+    except BaseException:
+        discard_unfinished(disk, directory.index)
+        raise
+    replace_index(disk, directory.index)
+    forget_checkpoints_after(disk, directory.checkpoints, position)
+    return Rebuilt(position, start, old_position)
 
 
 def _build(

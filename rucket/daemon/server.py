@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from rucket.daemon.damaged_metadata import set_damage_aside
 from rucket.daemon.devices import prepare_node_devices
 from rucket.daemon.handshake import ExitCode
+from rucket.daemon.index_repair import IndexRepair
 from rucket.daemon.member_search import with_members, write_members
 from rucket.daemon.preflight import (
     LOCK_NAME,
@@ -76,7 +77,7 @@ def run_server(
             )
             greet()
 
-        _set_damage_aside(settings)
+        _repair_metadata(settings)
         while True:
             supervisor = Supervisor(
                 settings, SystemClock(), lock_descriptor, announce, role_modules
@@ -84,15 +85,22 @@ def run_server(
             try:
                 return supervisor.run()
             except OperatingError:
-                if not _set_damage_aside(settings):
+                if supervisor.was_signalled or not _repair_metadata(settings):
                     raise
     finally:
         os.close(lock_descriptor)
 
 
-def _set_damage_aside(settings: Settings) -> bool:
+def _repair_metadata(settings: Settings) -> bool:
+    """Carry out the repairs that a child process has requested. Return whether there were any."""
+    directory, disk = settings.storage.directory, OsDisk()
     with _ended_by_signals():
-        return set_damage_aside(settings.storage.directory, OsDisk())
+        repair = IndexRepair(directory, disk, is_member=settings.cluster.is_on)
+        is_rebuilt = repair.rebuild_if_requested()
+        is_set_aside = set_damage_aside(directory, disk)
+        if is_set_aside:
+            repair.report_replaced()
+        return is_rebuilt or is_set_aside
 
 
 def _check_rest(settings: Settings) -> Settings:

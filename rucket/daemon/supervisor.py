@@ -61,6 +61,9 @@ class Supervisor:
         lock_descriptor: holds the lock on the data directory.
         announce: called once, when all processes are ready for the first time.
         role_modules: the module that each kind of process runs.
+
+    Attributes:
+        was_signalled: whether SIGTERM or SIGINT has arrived. The server must not restart then.
     """
 
     def __init__(
@@ -92,6 +95,7 @@ class Supervisor:
         self._shutdown: Shutdown | None = None
         self._failure: OperatingError | None = None
         self._ended_badly = False
+        self.was_signalled = False
 
     def run(self) -> ExitCode:
         """Runs the server until it is told to end, or can't go on.
@@ -155,6 +159,7 @@ class Supervisor:
 
     def _receive(self, signal_numbers: bytes) -> None:
         for number in signal_numbers:
+            self.was_signalled |= number in (signal.SIGTERM, signal.SIGINT)
             match number:
                 case signal.SIGTERM | signal.SIGINT if self._shutdown is None:
                     _log.info("shutting down", signal=signal.Signals(number).name)

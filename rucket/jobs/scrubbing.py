@@ -14,6 +14,7 @@ restart.
 A blob that can't be read may have been deleted meanwhile: a blob that a fresh snapshot no longer
 names is no finding. A blob that is damaged, twice in a row, is moved into quarantine: on one node
 there is no other copy to repair it from; a node of several gets another one at once.
+Damage in the index is reported to `IndexRepairer`, which rebuilds the index.
 """
 
 from __future__ import annotations
@@ -113,6 +114,23 @@ class Quarantine(Protocol):
         ...
 
 
+class IndexRepairer(Protocol):
+    """Repairs the index. Its methods block."""
+
+    @property
+    def awaits_check(self) -> bool:
+        """Whether the index has been rebuilt and has not been checked since."""
+        ...
+
+    def report_damage(self) -> str:
+        """Record that the index is damaged. Return a sentence about what happens next."""
+        ...
+
+    def report_clean(self) -> None:
+        """Record that a complete check of the index has found no damage."""
+        ...
+
+
 @dataclass(frozen=True, slots=True)
 class ScrubPorts:
     """The ports of a scrubber.
@@ -126,6 +144,7 @@ class ScrubPorts:
             block. None: no other node has any.
         first_share: the share of all blobs, 0 to 1, that come last. Where each node has its own,
             they don't all read the replicas of the same blobs at the same time.
+        index_repair: None if index damage is only reported.
     """
 
     index: IndexReader
@@ -139,6 +158,7 @@ class ScrubPorts:
     whole_blobs: BlobSource | None = None
     replace: Callable[[BlobId], None] | None = None
     first_share: float = 0.0
+    index_repair: IndexRepairer | None = None
 
 
 class Scrubber:
@@ -150,6 +170,7 @@ class Scrubber:
         self._cursor: ScrubCursor | None = None
         self._saved_at_s = 0.0
         self._search_count = 0
+        self._is_index_clean = False  # whether this process has seen all rows so far, undamaged
 
     def job(self) -> Job:
         """The steps, with their schedule."""
@@ -204,6 +225,28 @@ class Scrubber:
         return pause_s(portion.cost_bytes, self._pace.bytes_per_s_max, self._pace.throttle)
 
     def _work(self, cursor: ScrubCursor) -> Portion:
+        """Verify a portion, and keep the index repair informed. Blocks."""
+        repair = self._ports.index_repair
+        if repair is None:
+            return self._verify(cursor)
+        is_in_rows = cursor.stage is ScrubStage.ROWS
+        if is_in_rows and cursor.table == min(Table) and not cursor.position:
+            self._is_index_clean = True
+        try:
+            portion = self._verify(cursor)
+        except CorruptionError as error:  # Damaged blobs are findings, so this is the index.
+            self._is_index_clean = False
+            _logger.warning(
+                "The scrubber cannot read the index (%s); %s", error, repair.report_damage()
+            )
+            raise
+        if any(finding.blob_id is None for finding in portion.findings):
+            self._is_index_clean = False
+        if self._is_index_clean and is_in_rows and portion.cursor.stage is not ScrubStage.ROWS:
+            repair.report_clean()
+        return portion
+
+    def _verify(self, cursor: ScrubCursor) -> Portion:
         index, blobs = self._ports.index, self._ports.blobs
         if cursor.stage is ScrubStage.BLOBS:
             return scrub_blobs(index, blobs, cursor)
@@ -224,6 +267,9 @@ class Scrubber:
         except CorruptionError as error:
             _logger.warning("the scrubber begins a new cycle: %s", error)
             cursor = None
+        repair = self._ports.index_repair
+        if cursor is not None and repair is not None and repair.awaits_check:
+            return self._new_cycle(cursor.last_completed_ms)
         return cursor or self._new_cycle(0)
 
     def _new_cycle(self, last_completed_ms: int) -> ScrubCursor:
@@ -291,6 +337,8 @@ class Scrubber:
     def _isolate(self, finding: Finding, named_by: list[BlobUser]) -> str:
         """Moves a damaged blob away; returns the result, for the log. Blocks."""
         if finding.blob_id is None:
+            if self._ports.index_repair is not None:
+                return self._ports.index_repair.report_damage()
             return "the index can be built again from the log: rucket verify says more"
         if finding.kind is FindingKind.BLOB_MISSING:
             is_held = self._ports.quarantine.holds(finding.blob_id)

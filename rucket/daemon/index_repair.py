@@ -1,0 +1,229 @@
+"""Automatic repair of index damage that the scrubber finds.
+
+::
+
+    scrubber      finds damage ──────────────────────────────> FOUND
+    maintenance   a rebuild is possible, a restart is safe ──> REQUESTED, all processes stop
+    server        rebuilds the index beside the old one ─────> REBUILT, all processes start
+    scrubber      checks the index at once: no damage ───────> the note is removed
+                                            damage again ────> FAILED
+
+The state is stored in ``state/index-repair.json``. Only a complete check without damage leads out
+of FAILED, so damage that a rebuild cannot repair causes one restart and no more.
+"""
+
+from __future__ import annotations
+
+import enum
+import logging
+import posixpath
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from rucket.daemon.damaged_metadata import note_damage, set_aside_before
+from rucket.daemon.offline_check import no_progress
+from rucket.daemon.offline_rebuild import RebuildChoice, rebuild_locked_index
+from rucket.daemon.sources_of_refill import SET_ASIDE_MAX, can_build_index
+from rucket.model.errors import CorruptionError, OperatingError
+from rucket.ports.cluster import UNREACHABLE
+from rucket.store.checkpoints.files import list_checkpoints
+from rucket.store.rebuilding import is_reached
+from rucket.store.small_documents import DocumentFormat
+from rucket.store.wal.reader import log_extent
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from rucket.daemon.data_directory import DataDirectory
+    from rucket.ports.cluster import ClusterView
+    from rucket.ports.disk import Disk
+    from rucket.ports.random import Random
+    from rucket.ports.tasks import Tasks
+
+INDEX_REPAIR_FORMAT_VERSION: Final = 1
+POLL_S: Final = 1.0
+STAGGER_S_MAX: Final = 5.0
+"""Nodes that find damage together wait for different times, so that they restart one by one."""
+SOURCE_RETRY_S: Final = 600.0
+"""Checking whether a rebuild is possible reads the whole write-ahead log."""
+
+_MANUAL: Final = "See “Automatic repair of the index” in integrity.md"
+
+_logger = logging.getLogger(__name__)
+
+
+class RepairState(enum.StrEnum):
+    """The progress of a repair. The values are stored."""
+
+    FOUND = "found"
+    REQUESTED = "requested"
+    REBUILT = "rebuilt"
+    FAILED = "failed"
+
+
+_FORMAT: Final = DocumentFormat[RepairState](INDEX_REPAIR_FORMAT_VERSION, "state", str, RepairState)
+
+
+class IndexRepair:
+    """The repair of one node's index. All methods block unless they are coroutines.
+
+    Attributes:
+        state: None if the index is not known to be damaged.
+    """
+
+    def __init__(self, directory: DataDirectory, disk: Disk, *, is_member: bool) -> None:
+        self._directory, self._disk, self._is_member = directory, disk, is_member
+        self.state = self._load()
+
+    def _load(self) -> RepairState | None:
+        try:
+            return _FORMAT.read(self._disk, self._directory.index_repair)
+        except FileNotFoundError:
+            return None
+        except OperatingError as error:
+            _logger.warning("The state of the last index repair cannot be read: %s", error)
+            return None
+
+    def _store(self, state: RepairState) -> None:
+        self._disk.make_directory(posixpath.dirname(self._directory.index_repair))
+        _FORMAT.write(self._disk, self._directory.index_repair, state)
+        self.state = state
+
+    # --- the scrubber
+    @property
+    def awaits_check(self) -> bool:
+        """Whether the index has been rebuilt and has not been checked since."""
+        return self.state is RepairState.REBUILT
+
+    def report_damage(self) -> str:
+        """Record that the index is damaged. Return a sentence about what happens next."""
+        is_repeated = self.state in (RepairState.REBUILT, RepairState.FAILED)
+        state = RepairState.FAILED if is_repeated else self.state or RepairState.FOUND
+        try:
+            if state is not self.state:
+                self._store(state)
+        except OperatingError as error:
+            return f"the repair cannot be scheduled: {error}"
+        if is_repeated:
+            return f"an automatic rebuild did not repair the index and is not repeated. {_MANUAL}"
+        return "the index will be rebuilt automatically"
+
+    def report_clean(self) -> None:
+        """Record that a complete check of the index has found no damage."""
+        if self.state in (None, RepairState.REQUESTED):
+            return
+        with suppress(FileNotFoundError):
+            self._disk.remove(self._directory.index_repair)
+        self._disk.sync_directory(posixpath.dirname(self._directory.index_repair))
+        self.state = None
+        _logger.info("The index is repaired: the scrubber has found no damage in it.")
+
+    # --- the maintenance process
+    async def request_when_safe(
+        self, tasks: Tasks, random: Random, view: Callable[[], Awaitable[ClusterView]] | None
+    ) -> None:
+        """Return once a rebuild is requested. The caller must then call `raise_if_requested`.
+
+        Args:
+            view: returns the state of the cluster. None on a single server.
+        """
+        reported = ""
+        while self.state is not RepairState.REQUESTED:
+            await tasks.sleep(POLL_S)
+            if self.state is not RepairState.FOUND:
+                continue
+            try:
+                obstacle = await tasks.run_blocking(self._obstacle_on_disk)
+                pause_s = SOURCE_RETRY_S
+                if not obstacle and view is not None:
+                    await tasks.sleep(random.uniform(0.0, STAGGER_S_MAX))
+                    obstacle, pause_s = _obstacle_in_cluster(await view()), 0.0
+                if not obstacle and self.state is RepairState.FOUND:
+                    await tasks.run_blocking(self._store, RepairState.REQUESTED)
+            except OperatingError as error:
+                obstacle, pause_s = str(error), STAGGER_S_MAX
+            if obstacle:
+                if obstacle != reported:
+                    _logger.error("The damaged index cannot be rebuilt yet: %s", obstacle)
+                reported = obstacle
+                await tasks.sleep(pause_s)
+
+    def _obstacle_on_disk(self) -> str:
+        size_bytes = Path(self._directory.index).stat().st_size
+        if self._disk.free_bytes(posixpath.dirname(self._directory.index)) < size_bytes:
+            return f"it needs {size_bytes} bytes of free space in {self._directory.root}"
+        if self._can_be_refilled() or can_build_index(self._directory, self._disk):
+            return ""
+        return f"the write-ahead log or the checkpoints are damaged too. {_MANUAL}"
+
+    def _can_be_refilled(self) -> bool:
+        """A refill sets files aside twice, and a node stops when it has done that too often."""
+        kept_count = len(set_aside_before(self._directory, self._disk))
+        return self._is_member and kept_count + 2 <= SET_ASIDE_MAX
+
+    def raise_if_requested(self) -> None:
+        """End the maintenance process in a way that makes the server stop all processes.
+
+        Raises:
+            CorruptionError: a rebuild is requested.
+        """
+        if self.state is RepairState.REQUESTED:
+            detail = "the scrubber has found damage. The server restarts to rebuild the index"
+            raise CorruptionError(self._directory.index, detail)
+
+    # --- the server, while it has no child processes
+    def rebuild_if_requested(self) -> bool:
+        """Rebuild the index, and return whether that was requested. A failure keeps the old index.
+
+        Raises:
+            StorageFullError, DeviceError: the new state cannot be stored.
+        """
+        if self.state is not RepairState.REQUESTED:
+            return False
+        self._store(RepairState.REBUILT)  # First, so that a rebuild that crashes is not repeated.
+        _logger.warning("Rebuilding the damaged index from the write-ahead log.")
+        try:
+            position = self._rebuild()
+        except OperatingError as error:
+            if isinstance(error, CorruptionError) and self._can_be_refilled():
+                _logger.warning("The other nodes have to replace this node's metadata: %s", error)
+                note_damage(self._directory, self._disk, has_log=False)
+            else:
+                _logger.error("The index cannot be rebuilt: %s. %s", error, _MANUAL)  # noqa: TRY400
+        else:
+            _logger.warning("The index has been rebuilt up to record %d.", position)
+        return True
+
+    def report_replaced(self) -> None:
+        """Record that the index was set aside, which makes a scheduled rebuild unnecessary.
+
+        Raises:
+            StorageFullError, DeviceError: the new state cannot be stored.
+        """
+        if self.state is RepairState.FOUND:
+            self._store(RepairState.REBUILT)
+
+    def _rebuild(self) -> int:
+        """Start from the oldest source, because a checkpoint can contain the index's damage."""
+        directory, disk = self._directory, self._disk
+        log = log_extent(disk, directory.log)
+        choices = [RebuildChoice(from_log_alone=True)]
+        if log is not None:
+            choices += [
+                RebuildChoice(Path(checkpoint.path))
+                for checkpoint in list_checkpoints(disk, directory.checkpoints)
+                if is_reached(checkpoint, log)
+            ]
+        for choice in choices[:-1]:
+            with suppress(CorruptionError):
+                return rebuild_locked_index(directory, choice, no_progress).position
+        return rebuild_locked_index(directory, choices[-1], no_progress).position
+
+
+def _obstacle_in_cluster(view: ClusterView) -> str:
+    voters = [member for member in view.members if member.is_voter]
+    others = [each for each in voters if each.name != view.node and each.role != UNREACHABLE]
+    if view.leader and len(others) * 2 > len(voters):
+        return ""
+    return "the cluster has no quorum without this node. Start the voters that are down"

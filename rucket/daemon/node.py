@@ -22,6 +22,7 @@ from rucket.daemon.damaged_metadata import (
 )
 from rucket.daemon.full_recovery import check_fully
 from rucket.daemon.sources_of_refill import await_refill
+from rucket.daemon.user_conversion import finish_user_conversion
 from rucket.daemon.version_raising import NodeOfCluster, raise_alone, raise_with_others
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import OperatingError
@@ -174,6 +175,13 @@ async def _run(node: NodeParts, settings: Settings) -> None:
         flush_often(node.store, node.tasks),
         watch_reserve(node.reserve, node.tasks),
         _measure_upgrade(node.tasks, SqliteIndexReader(node.directory.index)),
+        finish_user_conversion(
+            node.tasks,
+            node.store,
+            SqliteIndexReader(node.directory.index),
+            SystemRandom(),
+            leads=lambda: node.member is None or node.member.log.leads,
+        ),
     ]
     if node.member is not None:
         member, index = node.member, SqliteIndexReader(node.directory.index)

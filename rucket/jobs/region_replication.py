@@ -10,6 +10,9 @@
 
 Where the log doesn't reach back to the position, or there is none yet, a full sync runs beside that
 (`rucket.service.geo.full_sync`). A position never passes a change that hasn't arrived.
+
+The exception is an entity whose kind the other region's cluster version does not know. It is
+withheld, and all entities are sent once that version has risen.
 """
 
 from __future__ import annotations
@@ -41,11 +44,13 @@ from rucket.service.geo.stream_notes import (
     STATE_KEY,
     STREAM_PREFIX,
     TOLD_KEY,
+    WITHHELD_KEY,
     StreamState,
     decode_state,
 )
-from rucket.state.changes import changes_of, has_renamed_bucket, is_told_here
+from rucket.state.changes import EntityChange, changes_of, has_renamed_bucket, is_told_here
 from rucket.state.commands import NoteStream, StreamNote, decode_command
+from rucket.state.entity_kinds import KINDS
 from rucket.state.outcomes import IDLE_COUNT_MIN, first_kept, idle_between
 from rucket.state.rows import applied_position
 from rucket.state.stream_rules import is_about_streams, stream_note, stream_position
@@ -138,6 +143,8 @@ class RegionStream:
         self._greeted_at_s = 0.0
         self._missed_since_s = 0.0
         self._told_ms = 0
+        self._other_version = 0
+        self._withheld_at_version: int | None = None
         self._ahead_ms = 0
         self._sent_count = 0
         self._delay_s = _RETRY_DELAY_S_MIN
@@ -172,6 +179,7 @@ class RegionStream:
                 await self._begin()
             elif self._clock.monotonic_s() - self._greeted_at_s > _GREETING_INTERVAL_S:
                 await self._look_after()
+            await self._send_withheld()
             self._uploads.check()
             pause_s = await self._go_on()
         except _AheadError as error:
@@ -234,6 +242,7 @@ class RegionStream:
             )
         self._greeted_at_s = self._clock.monotonic_s()
         self.replicated = greeting.replicated
+        self._other_version = greeting.cluster_version
         ahead_ms = self._clock.wall_ms() - greeting.wall_ms
         self._ports.observer.clock_differs(name, ahead_ms)
         if abs(ahead_ms - self._ahead_ms) > _CLOCKS_DIFFER_MS:  # the rest is the way there and back
@@ -281,7 +290,9 @@ class RegionStream:
             position = stream_position(snapshot, self.name)
             filling = stream_note(snapshot, self.name, FILLING_KEY)
             state = stream_note(snapshot, self.name, STATE_KEY)
+            withheld = stream_note(snapshot, self.name, WITHHELD_KEY)
             applied = StreamPosition(*applied_position(snapshot))
+        self._withheld_at_version = None if withheld is None else int.from_bytes(withheld)
         if state is not None:
             self._sent_count = decode_state(state).sent_count
         if filling is not None:
@@ -310,6 +321,31 @@ class RegionStream:
         self._filling = self._new_filling(self._position, since_hlc)
         self._following_step = None  # of a comparison that hadn't come to its end
         self._enter(StreamState("filling", ahead_ms=self._ahead_ms))
+
+    async def _without_unknown(self, changes: Sequence[Change]) -> Sequence[Change]:
+        """Leaves out entities that the other region does not know, and records that durably."""
+        known = [
+            change
+            for change in changes
+            if not isinstance(change, EntityChange)
+            or KINDS[change.key.kind].since_version <= self._other_version
+        ]
+        noted = self._withheld_at_version
+        if len(known) < len(changes) and (noted is None or noted > self._other_version):
+            note = StreamNote(WITHHELD_KEY, self._other_version.to_bytes(2))
+            await self._commit_notes(None, note)
+            self._withheld_at_version = self._other_version
+        return known
+
+    async def _send_withheld(self) -> None:
+        """Starts a sync of all entities if the other region now knows those that were withheld."""
+        noted = self._withheld_at_version
+        if noted is None or noted >= self._other_version or self._filling is not None:
+            return
+        filling = FullSync.of_entities(self._now_hlc())
+        notes = StreamNote(FILLING_KEY, filling.encode()), StreamNote(WITHHELD_KEY, None)
+        await self._commit_notes(None, *notes)
+        self._filling, self._withheld_at_version = filling, None
 
     def _applied(self) -> StreamPosition:
         with self._ports.index.snapshot() as snapshot:
@@ -479,6 +515,7 @@ class RegionStream:
         Raises:
             _AheadError: the other clock isn't there yet.
         """
+        changes = await self._without_unknown(changes)
         while changes:
             told = await self._tasks.run_blocking(
                 partial(self._ports.outgoing.tell, changes, with_data=with_data)

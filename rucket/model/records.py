@@ -220,6 +220,7 @@ class BucketState(Record, frozen=True):
         versioning_hlc: when its versioning was last changed.
         changed: when each of its documents was last changed, or taken away.
         removed: by owner, when theirs was last removed that had the name.
+        last_access_settings: see `rucket.state.last_access_settings`.
     """
 
     name: str
@@ -228,6 +229,7 @@ class BucketState(Record, frozen=True):
     versioning_hlc: Hlc = 0
     changed: dict[str, Hlc] = {}
     removed: dict[str, Hlc] = {}
+    last_access_settings: dict[str, tuple[Hlc, bytes | None]] = {}
 
 
 class BucketStatistics(Record, frozen=True):

@@ -23,6 +23,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from rucket.model.crc32c import crc32c
+from rucket.model.entities import Entity  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.records import (
     UNDECODABLE,
     BucketState,
@@ -73,6 +74,8 @@ class Greeting(Record, frozen=True):
         told: by region, the stamp up to which it has told that one all that has happened here.
         replicated: by target of buckets' replication, the stamp up to which that has all that was
             written here; None from releases that don't say so.
+        cluster_version: the version in force there, which determines the kinds of entity that it
+            accepts. It is 0 from releases that do not report it.
     """
 
     protocol_version: int
@@ -82,6 +85,7 @@ class Greeting(Record, frozen=True):
     heard: StreamPosition | None = None
     told: dict[str, Hlc] = msgspec.field(default_factory=dict)
     replicated: dict[str, Hlc] | None = None
+    cluster_version: int = 0
 
 
 class SentKey(Record, frozen=True):
@@ -128,12 +132,15 @@ class SentUser(Record, frozen=True, tag=3):
 
     Attributes:
         removed: by canonical id, when somebody of that name was removed.
+        facts: the entities that describe the user and those deletions. Regions before cluster
+            version 4 neither send nor read them.
     """
 
     name: str
     user: User | None
     changed_hlc: Hlc
     removed: dict[str, Hlc] = msgspec.field(default_factory=dict)
+    facts: tuple[Entity, ...] = ()
 
 
 class SentAccessKey(Record, frozen=True, tag=4):
@@ -141,6 +148,7 @@ class SentAccessKey(Record, frozen=True, tag=4):
 
     Attributes:
         canonical_id: of the user, who may be called otherwise elsewhere.
+        user_created_hlc: see `AccessKey`.
     """
 
     access_key_id: str
@@ -149,6 +157,7 @@ class SentAccessKey(Record, frozen=True, tag=4):
     created_hlc: Hlc
     changed_hlc: Hlc
     canonical_id: str = ""
+    user_created_hlc: Hlc = 0
 
 
 class SentBucket(Record, frozen=True, tag=5):
@@ -157,7 +166,13 @@ class SentBucket(Record, frozen=True, tag=5):
     bucket: int
 
 
-SentChange = SentVersion | SentRemoval | SentUser | SentAccessKey | SentBucket
+class SentEntity(Record, frozen=True, tag=6):
+    """An entity of any kind. It is sent only to regions whose cluster version knows the kind."""
+
+    entity: Entity
+
+
+SentChange = SentVersion | SentRemoval | SentUser | SentAccessKey | SentBucket | SentEntity
 
 
 class Batch(Record, frozen=True):

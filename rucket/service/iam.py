@@ -20,6 +20,7 @@ from rucket.model.errors import (
     LimitExceeded,
     MalformedPolicy,
     MalformedPolicyDocument,
+    NoSuchAccessKey,
     NoSuchEntity,
     NoSuchUser,
     UserAlreadyExists,
@@ -29,10 +30,14 @@ from rucket.model.records import AccessKey, IamUser, User
 from rucket.ports.index import Table
 from rucket.service.authorization.identity_policy import read_identity_policy
 from rucket.service.authorization.managed_policies import MANAGED_POLICIES
-from rucket.service.commits import committed, committed_or_conflicted, new_commit_id
-from rucket.service.user_administration import NewAccessKey, commit_access_key, new_access_key
+from rucket.service.commits import committed, new_commit_id
+from rucket.service.user_administration import (
+    NewAccessKey,
+    commit_access_key,
+    commit_user_change,
+    new_access_key,
+)
 from rucket.state.commands import DeleteAccessKey, DeleteUser, PutUser
-from rucket.state.outcomes import Committed
 from rucket.state.rows import (
     ACCESS_KEY,
     USER,
@@ -42,18 +47,18 @@ from rucket.state.rows import (
     find_user_name,
     prefix_end,
 )
+from rucket.state.user_facts import INACTIVE_KEY, INLINE_POLICY, POLICIES_SIZE_BYTES_MAX
 from rucket.state.user_rules import name_below
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Collection
 
+    from rucket.model.entities import EntityKey
     from rucket.ports.index import Snapshot
     from rucket.service.authorization.requester import Requester
     from rucket.service.gateway import Gateway
 
 ACCESS_KEYS_MAX: Final = 2
-POLICIES_SIZE_BYTES_MAX: Final = 20 * 1024
-"""Of all inline policies of a user together; AWS takes 2,048 characters."""
 
 _ATTEMPTS_MAX: Final = 10
 _USERS_PER_SLICE: Final = 500
@@ -163,13 +168,15 @@ async def put_policy(gateway: Gateway, user: User, name: str, document: bytes) -
 
     def with_policy(iam: IamUser) -> IamUser:
         policies = {**iam.policies, name: document}
-        if sum(map(len, policies.values())) > POLICIES_SIZE_BYTES_MAX:
+        # Policies that regions have merged may exceed the limit, and must remain reducible.
+        size_max = max(POLICIES_SIZE_BYTES_MAX, sum(map(len, iam.policies.values())))
+        if sum(map(len, policies.values())) > size_max:
             raise LimitExceeded(
                 f"The policies of a user have at most {POLICIES_SIZE_BYTES_MAX} bytes together."
             )
         return msgspec.structs.replace(iam, policies=policies)
 
-    await _change(gateway, user, with_policy)
+    await _change(gateway, user, with_policy, [INLINE_POLICY.key(user.canonical_id, name)])
 
 
 async def delete_policy(gateway: Gateway, user: User, name: str) -> None:
@@ -263,7 +270,8 @@ async def switch_access_key(
         inactive = others if is_active else (*others, access_key_id)
         return msgspec.structs.replace(iam, inactive_access_key_ids=inactive)
 
-    await _change(gateway, user, switched)
+    restated = [] if is_active else [INACTIVE_KEY.key(user.canonical_id, access_key_id)]
+    await _change(gateway, user, switched, restated)
 
 
 async def remove_access_key(gateway: Gateway, user: User, access_key_id: str) -> None:
@@ -291,8 +299,16 @@ def _check_has_key(gateway: Gateway, user: User, access_key_id: str) -> None:
 
 
 # --- shared by users, keys and policies
-async def _change(gateway: Gateway, user: User, edit: Callable[[IamUser], IamUser]) -> None:
+async def _change(
+    gateway: Gateway,
+    user: User,
+    edit: Callable[[IamUser], IamUser],
+    restated: Collection[EntityKey] = (),
+) -> None:
     """Changes the present state of a user, also while others change it.
+
+    Args:
+        restated: see `commit_user_change`.
 
     Raises:
         NoSuchEntity: the user is gone.
@@ -304,13 +320,10 @@ async def _change(gateway: Gateway, user: User, edit: Callable[[IamUser], IamUse
             raise NoSuchEntity
         changed = msgspec.structs.replace(found, iam=edit(found.iam))
         try:
-            outcome = committed_or_conflicted(
-                await gateway.commits.commit(PutUser(new_commit_id(gateway), changed))
-            )
-        except NoSuchUser as error:
+            if await commit_user_change(gateway, found, changed, restated):
+                return
+        except (NoSuchUser, NoSuchAccessKey) as error:
             raise NoSuchEntity from error
-        if isinstance(outcome, Committed):
-            return
     raise ConcurrentModification
 
 

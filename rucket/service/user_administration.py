@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.model.errors import (
+    ConditionalRequestConflict,
     InvalidArgument,
     NoSuchUser,
     S3Error,
@@ -25,11 +26,13 @@ from rucket.model.errors import (
 )
 from rucket.model.records import AccessKey, User
 from rucket.ports.index import Table
-from rucket.service.commits import committed, new_commit_id
+from rucket.service.commits import committed, committed_or_conflicted, new_commit_id
 from rucket.service.node_versions import require_version
 from rucket.service.sealed_secrets import sealer_of
 from rucket.service.users import derived_account_id, new_account_id
-from rucket.state.commands import DeleteAccessKey, DeleteUser, PutAccessKey, PutUser
+from rucket.state.commands import DeleteAccessKey, DeleteUser, PutAccessKey, PutEntities, PutUser
+from rucket.state.entities import has_entities
+from rucket.state.outcomes import Committed
 from rucket.state.rows import (
     USER,
     access_key_attribute,
@@ -38,8 +41,12 @@ from rucket.state.rows import (
     owner_prefix,
     prefix_end,
 )
+from rucket.state.user_facts import DISABLED, writes_between
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from rucket.model.entities import EntityKey
     from rucket.ports.index import Snapshot
     from rucket.service.gateway import ConfiguredUser, Gateway
 
@@ -195,8 +202,35 @@ async def update_user(
         is_disabled=user.is_disabled if is_disabled is None else is_disabled,
     )
     _check_user(gateway, changed)
-    committed(await gateway.commits.commit(PutUser(new_commit_id(gateway), changed)))
+    restated = [DISABLED.key(user.canonical_id)] if is_disabled else []
+    if not await commit_user_change(gateway, user, changed, restated):
+        raise ConditionalRequestConflict(f"Another request has changed user {name}. Try again.")
     return get_user(gateway, name)
+
+
+async def commit_user_change(
+    gateway: Gateway, before: User, after: User, restated: Collection[EntityKey] = ()
+) -> bool:
+    """Commits the facts in which two records differ, or the whole record before cluster version 4.
+
+    Args:
+        restated: facts that the request sets explicitly and that can restrict the user. They are
+            written even if they are unchanged.
+
+    Returns:
+        False if the user has changed since `before` was read, and nothing was committed.
+
+    Raises:
+        S3Error: the change was rejected, for example with NoSuchUser.
+    """
+    command: PutUser | PutEntities
+    if not gateway.index.read(has_entities):
+        command = PutUser(new_commit_id(gateway), after)
+    elif writes := writes_between(before, after, restated):
+        command = PutEntities(new_commit_id(gateway), writes)
+    else:
+        return True
+    return isinstance(committed_or_conflicted(await gateway.commits.commit(command)), Committed)
 
 
 async def delete_user(gateway: Gateway, name: str) -> None:

@@ -19,7 +19,6 @@ from rucket.state import (
     bucket_merging,
     bucket_rules,
     cluster_rules,
-    cluster_version,
     encryption_rules,
     entity_rules,
     extent_rules,
@@ -27,9 +26,8 @@ from rucket.state import (
     object_rules,
     stream_rules,
     tombstones,
+    user_commands,
     user_conversion,
-    user_merging,
-    user_rules,
     version_merging,
 )
 from rucket.state.abandoned_blobs import abandon_blobs, late_commit_refusal
@@ -166,7 +164,7 @@ def apply_command(
         case CreateBucket():
             return bucket_rules.create_bucket(command, hlc, transaction)
         case DeleteBucket():
-            return bucket_rules.delete_bucket(command, hlc, transaction, removal)
+            return bucket_merging.delete_bucket(command, hlc, transaction, removal)
         case PutBucketConfiguration():
             return bucket_rules.put_configuration(command, hlc, transaction)
         case GiveBucket():
@@ -182,13 +180,13 @@ def apply_command(
         case MoveExtent():
             return extent_rules.move_extent(command, hlc, transaction, removal)
         case PutUser():
-            return user_rules.put_user(command, hlc, transaction)
+            return user_commands.put_user(command, hlc, transaction)
         case DeleteUser():
-            return user_rules.delete_user(command, hlc, transaction)
+            return user_commands.delete_user(command, hlc, transaction)
         case PutAccessKey():
-            return user_rules.put_access_key(command, hlc, transaction)
+            return user_commands.put_access_key(command, hlc, transaction)
         case DeleteAccessKey():
-            return user_rules.delete_access_key(command, hlc, transaction)
+            return user_commands.delete_access_key(command, hlc, transaction)
         case ForgetGarbage():
             return object_rules.forget_garbage(command, hlc, transaction)
         case AbandonBlobs():
@@ -200,7 +198,7 @@ def apply_command(
         case PauseMoving():
             return cluster_rules.pause_moving(command, hlc, transaction)
         case RaiseClusterVersion():
-            return cluster_version.raise_cluster_version(command, hlc, transaction)
+            return user_conversion.raise_and_convert(command, hlc, transaction)
         case ConvertUsers():
             return user_conversion.convert_users(hlc, transaction)
         case PutEntities():
@@ -218,9 +216,9 @@ def apply_command(
         case MergeBucket():
             return bucket_merging.merge_bucket(command, hlc, transaction, removal)
         case MergeUser():
-            return user_merging.merge_user(command, hlc, transaction)
+            return user_commands.merge_user(command, hlc, transaction)
         case MergeAccessKey():
-            return user_merging.merge_access_key(command, hlc, transaction)
+            return user_commands.merge_access_key(command, hlc, transaction)
         case JoinRegions():
             return bucket_merging.join_regions(command, hlc, transaction)
         case ForgetHistory():

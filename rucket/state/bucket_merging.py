@@ -10,6 +10,8 @@ off. Afterwards all have the same:
 - A removed bucket stays removed, unless it had objects that the remover hadn't seen. Then it comes
   back everywhere. If it was made again meanwhile, they are in the new one, whose settings count;
   but object lock stays.
+- A bucket that comes back has the last access settings of any region
+  (`rucket.state.last_access_settings`).
 """
 
 from __future__ import annotations
@@ -21,7 +23,17 @@ import msgspec
 from rucket.model.configurations import OBJECT_LOCK
 from rucket.model.records import BucketState, BucketStatistics, Register
 from rucket.ports.index import Table
+from rucket.state import bucket_rules
 from rucket.state.bucket_rules import remove_empty_bucket
+from rucket.state.entities import has_entities
+from rucket.state.last_access_settings import (
+    ACCESS_DOCUMENTS,
+    LAST_ACCESS_SETTING,
+    corrected_documents,
+    last_settings,
+    newer_settings,
+    settings_in,
+)
 from rucket.state.object_versions import VERSIONING_ENABLED
 from rucket.state.outcomes import Committed, Conflicted, Outcome
 from rucket.state.registers import (
@@ -45,7 +57,7 @@ from rucket.state.rows import (
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
     from rucket.ports.index import Snapshot, Transaction
-    from rucket.state.commands import JoinRegions, MergeBucket
+    from rucket.state.commands import DeleteBucket, JoinRegions, MergeBucket
     from rucket.state.leftover_rules import Removal
 
 _NAME_LENGTH_MAX = 63
@@ -72,11 +84,11 @@ def bucket_state(snapshot: Snapshot, name: str) -> BucketState | None:
     bucket = find_bucket(snapshot, name)
     register = find_register(snapshot, Kind.BUCKET, name)
     removed = changes_noted(snapshot, Kind.REMOVAL, name)
+    settings = last_settings(snapshot, name) if removed else {}
     if bucket is None:
-        is_gone = register is not None and register.is_removed
-        return (
-            BucketState(name, None, register.hlc, removed=removed) if is_gone and register else None
-        )
+        if register is None or not register.is_removed:
+            return None
+        return BucketState(name, None, register.hlc, removed=removed, last_access_settings=settings)
     made = register is not None and not register.is_removed
     hlc = register.hlc if register is not None and made else bucket.created_hlc
     versioning = find_register(snapshot, Kind.VERSIONING, name)
@@ -90,6 +102,7 @@ def bucket_state(snapshot: Snapshot, name: str) -> BucketState | None:
         versioning_hlc if versioning is None else versioning.hlc,
         dict(sorted(changed.items())),
         removed,
+        settings,
     )
 
 
@@ -101,6 +114,15 @@ def removed_hlc_of(state: BucketState, bucket: BucketInfo) -> int:
 def is_news(snapshot: Snapshot, state: BucketState, *, is_needed: bool) -> bool:
     """Whether merging it would change something; a look that saves a command."""
     here = bucket_state(snapshot, state.name)
+    if _changes_bucket(here, state, is_needed=is_needed):
+        return True
+    if here is None or not here.removed or not has_entities(snapshot):
+        return False
+    is_stale = here.bucket is not None and corrected_documents(here) != here.bucket.configurations
+    return is_stale or bool(newer_settings(snapshot, (here, state)))
+
+
+def _changes_bucket(here: BucketState | None, state: BucketState, *, is_needed: bool) -> bool:
     if here is None or _latest(here.removed, state.removed) != here.removed:
         return True
     if state.bucket is None:
@@ -116,6 +138,19 @@ def _latest(ours: dict[str, int], theirs: dict[str, int]) -> dict[str, int]:
     return {name: max(ours.get(name, 0), theirs.get(name, 0)) for name in sorted({*ours, *theirs})}
 
 
+def delete_bucket(
+    command: DeleteBucket, hlc: int, transaction: Transaction, removal: Removal
+) -> Outcome:
+    """Deletes a bucket, and keeps its access settings in case another region brings it back."""
+    is_kept = bool(command.region) and has_entities(transaction)
+    state = bucket_state(transaction, command.name) if is_kept else None
+    outcome = bucket_rules.delete_bucket(command, hlc, transaction, removal)
+    if state is not None and isinstance(outcome, Committed):
+        for entity in settings_in(state):
+            LAST_ACCESS_SETTING.merge(transaction, entity)
+    return outcome
+
+
 def merge_bucket(
     command: MergeBucket, hlc: int, transaction: Transaction, removal: Removal
 ) -> Outcome:
@@ -125,6 +160,30 @@ def merge_bucket(
         return Conflicted()
     if not is_news(transaction, state, is_needed=command.is_needed):
         return Committed(hlc, existed=True)
+    if not has_entities(transaction):
+        return _merge_state(command, hlc, transaction, removal)
+    here = bucket_state(transaction, state.name)
+    for entity in newer_settings(transaction, (state,) if here is None else (here, state)):
+        LAST_ACCESS_SETTING.merge(transaction, entity)
+    if _changes_bucket(here, state, is_needed=command.is_needed):
+        _merge_state(command, hlc, transaction, removal)
+    merged = bucket_state(transaction, state.name)
+    if merged is not None and merged.bucket is not None:
+        documents = corrected_documents(merged)
+        if documents != merged.bucket.configurations:
+            documents = dict(sorted(documents.items()))
+            _write(
+                merged,
+                msgspec.structs.replace(merged.bucket, configurations=documents),
+                transaction,
+            )
+    return Committed(hlc)
+
+
+def _merge_state(
+    command: MergeBucket, hlc: int, transaction: Transaction, removal: Removal
+) -> Outcome:
+    state = command.state
     theirs = state.bucket
     here = _without_removed(state, hlc, transaction, removal)
     if theirs is None:
@@ -136,7 +195,7 @@ def merge_bucket(
         return Committed(hlc)
     ours = None if here is None else here.bucket
     if is_gone and (ours is None or ours.owner_id != theirs.owner_id):
-        state = _brought_back(state, hlc)
+        state = _brought_back(state, hlc, transaction)
     if here is None or ours is None:
         bucket = msgspec.structs.replace(theirs, bucket_id=take_bucket_id(transaction))
         _write(state, bucket, transaction)
@@ -177,15 +236,16 @@ def _without_removed(
         register = Register(removed_hlc, is_removed=True)
         put_register(transaction, Kind.BUCKET, state.name, register)
     elif state.bucket is None or state.bucket.owner_id != here.bucket.owner_id:
-        _write(_brought_back(here, hlc), here.bucket, transaction)
+        _write(_brought_back(here, hlc, transaction), here.bucket, transaction)
     else:  # with the settings of the one that was made since
         put_register(transaction, Kind.BUCKET, state.name, Register(hlc))
     return bucket_state(transaction, state.name)
 
 
-def _brought_back(state: BucketState, hlc: int) -> BucketState:
+def _brought_back(state: BucketState, hlc: int, snapshot: Snapshot) -> BucketState:
     """A bucket that was removed, with the settings that it had, for all to know."""
-    return msgspec.structs.replace(state, hlc=hlc, changed=dict.fromkeys(state.changed, hlc))
+    names = (*state.changed, *(ACCESS_DOCUMENTS if has_entities(snapshot) else ()))
+    return msgspec.structs.replace(state, hlc=hlc, changed=dict.fromkeys(names, hlc))
 
 
 def _merged(here: BucketState, there: BucketState) -> tuple[BucketState, BucketInfo]:
@@ -224,6 +284,7 @@ def _merged(here: BucketState, there: BucketState) -> tuple[BucketState, BucketI
         versioning_hlc,
         changed,
         removed,
+        here.last_access_settings,
     )
     return merged, bucket
 

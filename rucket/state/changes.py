@@ -24,9 +24,11 @@ from rucket.state.commands import (
     DeleteObject,
     DeleteUser,
     MergeBucket,
+    MergeUser,
     PutAccessKey,
     PutBucketConfiguration,
     PutBucketVersioning,
+    PutEntities,
     PutObject,
     PutUser,
     RenameObject,
@@ -35,8 +37,11 @@ from rucket.state.object_versions import find_version, name_of
 from rucket.state.registers import Kind, find_register
 from rucket.state.rows import OBJECT, find_object_with_content, prefix_end, versions_prefix
 from rucket.state.tombstones import find_conflict, find_tombstone
+from rucket.state.user_commands import is_resent
+from rucket.state.user_facts import USER_KINDS
 
 if TYPE_CHECKING:
+    from rucket.model.entities import EntityKey
     from rucket.model.records import BucketState, Record, Tombstone, VersionHistory
     from rucket.ports.index import Snapshot
     from rucket.state.commands import Command
@@ -84,6 +89,7 @@ class UserChange(msgspec.Struct, frozen=True):
     """A user was made, changed or removed.
 
     Attributes:
+        name: empty if only the canonical id is known.
         canonical_id: of a user who may have another name by now; empty where only the name is
             known.
     """
@@ -98,7 +104,13 @@ class AccessKeyChange(msgspec.Struct, frozen=True):
     access_key_id: str
 
 
-Change = VersionChange | RemovalChange | BucketChange | UserChange | AccessKeyChange
+class EntityChange(msgspec.Struct, frozen=True):
+    """An entity was written or deleted."""
+
+    key: EntityKey
+
+
+Change = VersionChange | RemovalChange | BucketChange | UserChange | AccessKeyChange | EntityChange
 
 
 def changes_of(command: Record, hlc: int) -> tuple[Change, ...]:
@@ -135,6 +147,13 @@ def changes_of(command: Record, hlc: int) -> tuple[Change, ...]:
             return (AccessKeyChange(command.access_key_id),)
         case MergeBucket():
             return (BucketChange(command.state.name, hlc),)
+        case MergeUser():
+            user_id = "" if command.user is None else command.user.canonical_id
+            return (UserChange(command.name, user_id),)
+        case PutEntities():
+            keys = [write.key for write in command.writes]
+            users = [UserChange("", key.owner) for key in keys if key.kind in USER_KINDS]
+            return (*users, *map(EntityChange, keys))
         case _:
             return ()
 
@@ -148,8 +167,10 @@ def _version_made(
 
 def is_told_here(snapshot: Snapshot, command: Command) -> bool:
     """Whether this region sends the change of a command. It doesn't send changes from elsewhere,
-    but for a bucket whose state here differs from the one that came.
+    except for a bucket or user whose merged state differs from the state that arrived.
     """
+    if isinstance(command, MergeUser):
+        return is_resent(snapshot, command)
     if not isinstance(command, MergeBucket):
         return True
     here, there = bucket_state(snapshot, command.state.name), command.state

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.ports.index import Table
 from rucket.state.entities import kind_prefix
+from rucket.state.last_access_settings import LAST_ACCESS_SETTING
 from rucket.state.rows import prefix_end
 from rucket.state.user_facts import USER_KINDS
 from rucket.state.user_view import UserView
@@ -48,7 +49,10 @@ class View(Protocol):
         ...
 
 
-KINDS: Final[dict[int, EntityKind[Any]]] = {**USER_KINDS}
+KINDS: Final[dict[int, EntityKind[Any]]] = {
+    **USER_KINDS,
+    LAST_ACCESS_SETTING.number: LAST_ACCESS_SETTING,
+}
 """All kinds, by number."""
 
 VIEWS: Final[dict[int, View]] = dict.fromkeys(USER_KINDS, UserView())

@@ -40,6 +40,7 @@ from rucket.service.geo.incoming import HEARD_PREFIX, IncomingChanges
 from rucket.service.geo.uploads import open_upload, take_piece
 from rucket.service.geo.watermarks import told_from_here
 from rucket.state.bucket_merging import joined_as
+from rucket.state.cluster_version import cluster_version
 from rucket.state.stream_rules import stream_position
 
 if TYPE_CHECKING:
@@ -140,9 +141,12 @@ class RegionsApp:
             heard = stream_position(snapshot, HEARD_PREFIX + region) if region else None
             told = told_from_here(snapshot, self._gateway.settings.other_regions)
             replicated = replicated_from_here(snapshot)
+            version = cluster_version(snapshot)
         wall_ms = self._gateway.clock.wall_ms()
         own_name = self._gateway.settings.region
-        return Greeting(PROTOCOL_VERSION, own_name, joined, wall_ms, heard, told, replicated)
+        return Greeting(
+            PROTOCOL_VERSION, own_name, joined, wall_ms, heard, told, replicated, version
+        )
 
     def _check_joined(self) -> None:
         if not self._gateway.index.read(joined_as):

@@ -251,7 +251,9 @@ COMMANDS: list[Command] = [
     MergeVersion(ID, 7, "bucket", "key", METADATA, CONTENT, OTHER_ID, "upload"),
     MergeRemoval(ID, 7, "bucket", "key", VersionName(HLC, OTHER_ID), GRAVE),
     MergeBucket(ID, BucketState("bucket", BUCKET, HLC, HLC, {"cors": HLC}), is_needed=True),
-    MergeBucket(ID, BucketState("bucket", None, HLC, removed={"a" * 64: HLC})),
+    MergeBucket(
+        ID, BucketState("bucket", None, HLC, 0, {}, {"a" * 64: HLC}, {"a/acl": (HLC, None)})
+    ),
     MergeUser(ID, "alice", USER, HLC, {"b" * 64: HLC}, (ENTITY,)),
     MergeAccessKey(ID, "ALICEKEY", ACCESS_KEY, HLC, "a" * 64),
     JoinRegions(ID, "eu"),

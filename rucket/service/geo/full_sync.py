@@ -1,6 +1,6 @@
 """Full sync: compares all objects with another region that is new, or was away for longer than the
-log is kept. Users come first, then tombstones, buckets, and their objects: so a removed bucket is
-empty when its removal arrives.
+log is kept. Users and entities come first, then tombstones, buckets, and their objects: so a
+removed bucket is empty when its removal arrives.
 
 How far a comparison has come is noted with the stream, so that it goes on after a restart.
 """
@@ -19,10 +19,12 @@ from rucket.ports.index import Table
 from rucket.state.changes import (
     AccessKeyChange,
     BucketChange,
+    EntityChange,
     RemovalChange,
     UserChange,
     VersionChange,
 )
+from rucket.state.entities import key_of_entity_row
 from rucket.state.object_versions import name_of
 from rucket.state.registers import Kind, registers_of
 from rucket.state.rows import (
@@ -59,6 +61,8 @@ class _Stage(enum.IntEnum):
     VERSIONS = 6
     CONFLICTS = 7
     TOMBSTONES = 8
+    ENTITIES = 9
+    ONLY_ENTITIES = 10
 
 
 _FOLLOWING: Final = {
@@ -66,6 +70,7 @@ _FOLLOWING: Final = {
     _Stage.REMOVED_USERS: _Stage.ACCESS_KEYS,
     _Stage.ACCESS_KEYS: _Stage.REMOVED_ACCESS_KEYS,
     _Stage.REMOVED_ACCESS_KEYS: _Stage.TOMBSTONES,
+    _Stage.ENTITIES: _Stage.TOMBSTONES,
     _Stage.TOMBSTONES: _Stage.BUCKETS,
     _Stage.BUCKETS: _Stage.REMOVED_BUCKETS,
     _Stage.REMOVED_BUCKETS: _Stage.VERSIONS,
@@ -93,6 +98,11 @@ class FullSync(Record, frozen=True):
     since_hlc: int = 0
     told_from_hlc: int = 0
 
+    @classmethod
+    def of_entities(cls, since_hlc: int) -> FullSync:
+        """A sync of entities only, for a region that has everything else."""
+        return cls(_Stage.ONLY_ENTITIES, since_hlc=since_hlc)
+
     def encode(self) -> bytes:
         """How it is noted."""
         return msgspec.msgpack.encode(self)
@@ -117,6 +127,8 @@ class FullSync(Record, frozen=True):
                     changes, following = self._in_buckets(snapshot)
                 case _Stage.CONFLICTS | _Stage.TOMBSTONES:
                     changes, following = self._of_history(snapshot)
+                case _Stage.ENTITIES | _Stage.ONLY_ENTITIES:
+                    changes, following = self._of_entities(snapshot)
                 case _:
                     changes, following = self._of_names(snapshot)
         if following is not None:
@@ -131,12 +143,14 @@ class FullSync(Record, frozen=True):
             return True
         if self.stage is _Stage.VERSIONS:
             return (bucket, key) <= (self.bucket, self.after.decode())
-        return self.stage is _Stage.CONFLICTS
+        return self.stage in (_Stage.CONFLICTS, _Stage.ONLY_ENTITIES)
 
     def _then(self, last: bytes | None) -> FullSync | None:
         """Goes on behind the last row, or with the next stage."""
         if last is not None:
             return msgspec.structs.replace(self, after=last)
+        if self.stage is _Stage.ONLY_ENTITIES:
+            return None
         if self.stage is _Stage.TOMBSTONES:
             return FullSync(_Stage.BUCKETS, knows_removals=True)
         if self.stage is _Stage.CONFLICTS:
@@ -158,11 +172,21 @@ class FullSync(Record, frozen=True):
             registers = registers_of(snapshot, source, self.after.decode())
             names = [name for name, register in registers if register.is_removed]
             last = registers[-1][0].encode() if registers else None
+            # Without entities the stage is skipped, because the previous release cannot read it.
+            is_last = last is None and self.stage is _Stage.REMOVED_ACCESS_KEYS
+            if is_last and snapshot.scan(Table.ENTITIES, b"", None, 1):
+                return [], msgspec.structs.replace(self, stage=_Stage.ENTITIES, after=b"")
             return [make(name) for name in names], self._then(last)
         start = self.after + b"\0" if self.after else b""
         rows = snapshot.scan(source, start, None, _ROWS_PER_STEP)
         last = rows[-1][0] if len(rows) == _ROWS_PER_STEP else None
         return [make(key.decode()) for key, _ in rows], self._then(last)
+
+    def _of_entities(self, snapshot: Snapshot) -> tuple[list[Change], FullSync | None]:
+        start = self.after + b"\0" if self.after else b""
+        rows = snapshot.scan(Table.ENTITIES, start, None, _ROWS_PER_STEP)
+        last = rows[-1][0] if len(rows) == _ROWS_PER_STEP else None
+        return [EntityChange(key_of_entity_row(key)) for key, _ in rows], self._then(last)
 
     def _in_buckets(self, snapshot: Snapshot) -> tuple[list[Change], FullSync | None]:
         bucket = find_bucket(snapshot, self.bucket) if self.bucket else None

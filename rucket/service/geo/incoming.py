@@ -8,7 +8,8 @@
                                                         └── ahead of our clock: AHEAD, and it comes
                                                             again
 
-Removals come first: a bucket that isn't empty lives on, though it was removed elsewhere.
+Removals come first: a bucket that isn't empty lives on, though it was removed elsewhere. Entities
+are merged after users and access keys.
 """
 
 from __future__ import annotations
@@ -27,6 +28,7 @@ from rucket.model.region_messages import (
     Result,
     SentAccessKey,
     SentBucket,
+    SentEntity,
     SentRemoval,
     SentUser,
     SentVersion,
@@ -38,14 +40,18 @@ from rucket.service.ingest import committing, discard, store_small_blob
 from rucket.service.sealed_secrets import sealer_of
 from rucket.state.bucket_merging import is_news
 from rucket.state.causality import newest_stamp
+from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
     MergeAccessKey,
     MergeBucket,
+    MergeEntities,
     MergeRemoval,
     MergeUser,
     MergeVersion,
     NoteStream,
 )
+from rucket.state.entities import find_entity
+from rucket.state.entity_kinds import is_storable
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.outcomes import Committed
 from rucket.state.placement import placement_group
@@ -69,6 +75,7 @@ HEARD_PREFIX: Final = OF_OTHER_LOGS
 """The beginning of the names under which the progress of other regions is noted."""
 
 _ATTEMPTS_MAX: Final = 20
+_ENTITIES_PER_COMMAND: Final = 32
 _PAUSE_S: Final = 0.002
 _MS_PER_S: Final = 1000
 _NEEDS_KEY: Final = (
@@ -99,11 +106,17 @@ class IncomingChanges:
         results: list[Result] = [Result.TAKEN] * len(batch.changes)
         await self._take_all(batch, SentRemoval, results)
         late = await self._take_buckets(batch, results)
+        is_user_late = False
         for place, change in enumerate(batch.changes):
             if isinstance(change, SentUser | SentAccessKey):
-                results[place] = await self._take_user(change)
+                # A key that is merged before its user is dropped for good, so it has to wait too.
+                needs_user = isinstance(change, SentAccessKey) and bool(change.secret)
+                waits = is_user_late and needs_user
+                results[place] = Result.AHEAD if waits else await self._take_user(change)
+                is_user_late |= results[place] is Result.AHEAD
             elif isinstance(change, SentVersion | SentBucket) and change.bucket in late:
                 results[place] = Result.AHEAD
+        await self._take_entities(batch, results)
         await self._take_all(batch, SentVersion, results)
         return Answer(tuple(results), max(0, ahead_ms))
 
@@ -166,14 +179,19 @@ class IncomingChanges:
         command: Record
         if isinstance(change, SentUser):
             what = change.name, change.user, change.changed_hlc, change.removed
-            command = MergeUser(self._new_id(), *what)
+            # Facts that this cluster version does not know are sent again once it has risen.
+            version = self._gateway.index.read(cluster_version)
+            facts = tuple(fact for fact in change.facts if is_storable(fact, version))
+            command = MergeUser(self._new_id(), *what, facts)
         else:
             access_key = None
             if change.secret:
                 place = change.access_key_id, change.user_name
                 sealer = sealer_of(self._gateway.settings.sealing_key)
                 sealed = sealer.seal(change.secret, *place, self._gateway.random)
-                access_key = AccessKey(*place, sealed, change.created_hlc)
+                access_key = AccessKey(
+                    *place, sealed, change.created_hlc, user_created_hlc=change.user_created_hlc
+                )
             command = MergeAccessKey(
                 self._new_id(),
                 change.access_key_id,
@@ -182,6 +200,36 @@ class IncomingChanges:
                 change.canonical_id,
             )
         return Result.AHEAD if await self._commit(command) is None else Result.TAKEN
+
+    async def _take_entities(self, batch: Batch, results: list[Result]) -> None:
+        """Merges the entities of a batch that differ from the stored ones.
+
+        Raises:
+            RegionRefusesError: this cluster version cannot store an entity.
+        """
+        sent = [
+            (at, each.entity)
+            for at, each in enumerate(batch.changes)
+            if isinstance(each, SentEntity)
+        ]
+        if not sent:
+            return
+        with self._gateway.index.snapshot() as snapshot:
+            version = cluster_version(snapshot)
+            new = [(at, each) for at, each in sent if find_entity(snapshot, each.key) != each]
+        for _, entity in new:
+            if not is_storable(entity, version):
+                raise RegionRefusesError(
+                    f"cluster version {version} cannot store an entity of kind {entity.key.kind}: "
+                    "upgrade the receiving region and finish the upgrade"
+                )
+        for start in range(0, len(new), _ENTITIES_PER_COMMAND):
+            some = dict(new[start : start + _ENTITIES_PER_COMMAND])
+            newest_ms = physical_ms_of(max(entity.newest_hlc for entity in some.values()))
+            command = MergeEntities(self._new_id(), tuple(some.values()))
+            if self._is_ahead(newest_ms) or await self._commit(command) is None:
+                for place in some:
+                    results[place] = Result.AHEAD
 
     def _is_ahead(self, stamp_ms: int) -> bool:
         return stamp_ms > self._gateway.clock.wall_ms()
@@ -327,6 +375,8 @@ def _stamp_ms(batch: Batch, change: SentChange) -> int:
             return physical_ms_of(change.tombstone.hlc)
         case SentUser() | SentAccessKey():
             return physical_ms_of(change.changed_hlc)
+        case SentEntity():
+            return physical_ms_of(change.entity.newest_hlc)
         case SentBucket():
             return _bucket_ms(batch.buckets[change.bucket])
 

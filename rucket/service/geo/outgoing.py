@@ -18,16 +18,18 @@ from rucket.model.region_messages import (
     Batch,
     SentAccessKey,
     SentBucket,
+    SentEntity,
     SentKey,
     SentRemoval,
-    SentUser,
     SentVersion,
 )
+from rucket.service.geo.sent_users import sent_user
 from rucket.service.sealed_secrets import sealer_of
 from rucket.state.bucket_merging import bucket_state
 from rucket.state.changes import (
     AccessKeyChange,
     BucketChange,
+    EntityChange,
     RemovalChange,
     UserChange,
     VersionChange,
@@ -35,11 +37,11 @@ from rucket.state.changes import (
     find_changed_versions,
     find_removal,
 )
+from rucket.state.entities import find_entity
 from rucket.state.object_versions import name_of
-from rucket.state.registers import Kind, changes_noted
-from rucket.state.rows import find_access_key, find_user, find_user_name
+from rucket.state.rows import find_access_key, find_user
 from rucket.state.tombstones import winner_over
-from rucket.state.user_merging import access_key_changed_hlc, user_changed_hlc
+from rucket.state.user_merging import access_key_changed_hlc
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -254,10 +256,13 @@ class _Found:
                 if state is not None:
                     self._add(SentBucket(self._place_of(state)), source)
             case UserChange():
-                name = find_user_name(snapshot, "canonical_id", change.canonical_id) or change.name
-                changed_hlc = user_changed_hlc(snapshot, name)
-                removed = changes_noted(snapshot, Kind.USER_REMOVAL, name)
-                self._add(SentUser(name, find_user(snapshot, name), changed_hlc, removed), source)
+                if (user := sent_user(snapshot, change)) is not None:
+                    self._add(user, source)
+                    self.size_bytes += len(msgspec.msgpack.encode(user))
+            case EntityChange():
+                if (entity := find_entity(snapshot, change.key)) is not None:
+                    self._add(SentEntity(entity), source)
+                    self.size_bytes += len(entity.value or b"")
             case AccessKeyChange():
                 self._add(self._access_key(snapshot, change.access_key_id), source)
 
@@ -283,4 +288,5 @@ class _Found:
             access_key.created_hlc,
             changed_hlc,
             "" if user is None else user.canonical_id,
+            access_key.user_created_hlc,
         )

@@ -40,6 +40,7 @@ from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.sending import pieces_of
 from rucket.service.geo.uploads import open_upload, take_piece
 from rucket.state.bucket_merging import joined_as
+from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
     AbortMultipartUpload,
     EndStream,
@@ -47,6 +48,7 @@ from rucket.state.commands import (
     NoteStream,
     StreamNote,
 )
+from rucket.state.entity_kinds import newest_version_stored
 from rucket.state.rows import TRANSFERS_ID
 from rucket.state.stream_rules import stream_note
 
@@ -74,6 +76,7 @@ _LARGE_AT_ONCE: Final = 3
 _PIECES_AT_ONCE: Final = 3
 _AHEAD_MS_MAX: Final = 60_000
 _PAUSE_S: Final = 0.05
+_VERSION_WAIT_S: Final = 10.0
 _MS_PER_S: Final = 1000
 
 
@@ -162,6 +165,7 @@ class Restore:
             OperatingError: something can't be read or written now: to be run again.
         """
         run = self._gateway.tasks.run_blocking
+        await self._await_cluster_version()
         filling: FullSync | None = await self._begin()
         while filling is not None:
             changes, following = await run(filling.next, self._source.index)
@@ -176,6 +180,20 @@ class Restore:
 
     def _new_id(self) -> bytes:
         return new_commit_id(self._gateway)
+
+    async def _await_cluster_version(self) -> None:
+        """Waits until the cluster can store the backup's entities. A new cluster needs a moment."""
+        gateway = self._gateway
+        needed = await gateway.tasks.run_blocking(self._source.index.read, newest_version_stored)
+        deadline_s = gateway.clock.monotonic_s() + _VERSION_WAIT_S
+        while (version := gateway.index.read(cluster_version)) < needed:
+            if gateway.clock.monotonic_s() >= deadline_s:
+                raise ConfigurationError(
+                    f"the backup needs cluster version {needed}, but this cluster has version "
+                    f"{version}. Start all nodes with this release, run rucket cluster "
+                    "finish-upgrade, and restore again"
+                )
+            await gateway.tasks.sleep(_PAUSE_S)
 
     async def _begin(self) -> FullSync:
         if self._gateway.cluster is not None:

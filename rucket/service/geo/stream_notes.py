@@ -12,6 +12,8 @@ STREAM_PREFIX: Final = "geo/"
 STATE_KEY: Final = b"state"
 FILLING_KEY: Final = b"filling"
 TOLD_KEY: Final = b"told"
+WITHHELD_KEY: Final = b"withheld"
+"""The other region's cluster version when entities that it did not know were first withheld."""
 
 
 class StreamState(Record, frozen=True):

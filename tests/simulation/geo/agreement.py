@@ -15,6 +15,7 @@ from rucket.state.bucket_merging import bucket_state
 from rucket.state.object_versions import name_of
 from rucket.state.rows import BUCKET, CONFLICT, CONTENT, OBJECT, bucket_prefix, prefix_end
 from tests.simulation.final_checks import RowsDisagreeError
+from tests.simulation.geo.revocations import identities
 from tests.simulator.errors import SimulationError
 
 if TYPE_CHECKING:
@@ -38,11 +39,12 @@ class WriteLostError(SimulationError):
 
 
 def shown(gateway: Gateway) -> dict[str, Any]:
-    """What clients see in a region: buckets with their settings, and versions with their bytes.
-    Blocks.
+    """What clients see in a region: users, buckets with their settings, and versions with their
+    bytes. Blocks.
     """
     found: dict[str, Any] = {}
     with gateway.index.snapshot() as snapshot:
+        found |= {f"user {subject}": value for subject, value in identities(snapshot).items()}
         for _, value in snapshot.scan(Table.BUCKETS, b"", None, _ROW_COUNT_MAX):
             bucket = BUCKET.decode(value)
             state = bucket_state(snapshot, bucket.name)

@@ -3,7 +3,8 @@ wrong in regions and between them, from one seed; then peace, and the verdict.
 
 What is checked: that a stream's position never passes what hasn't arrived (`witness`); at the end,
 that all regions show the same, that nothing is lost which somebody was told is there (`agreement`),
-and that in each region rows and blobs agree (`final_checks`).
+that no revocation was undone (`revocations`), and that in each region rows and blobs agree
+(`final_checks`).
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from rucket.service.geo import full_sync, outgoing, sending
 from rucket.state import recount
 from tests.simulation.consensus.cluster import replaced
 from tests.simulation.final_checks import check_rows, check_that_nothing_is_left_over
+from tests.simulation.geo.administrators import Administrator
 from tests.simulation.geo.agreement import (
     RegionsDisagreeError,
     WriteLostError,
@@ -28,6 +30,7 @@ from tests.simulation.geo.agreement import (
     shown,
 )
 from tests.simulation.geo.region_world import RegionWorld, all_settled, serve_both
+from tests.simulation.geo.revocations import check_revocations, identities
 from tests.simulation.geo.ways import Ways
 from tests.simulation.geo.writers import KEPT, PLAIN, Writer, new_client
 from tests.simulation.job_operator import JobOperator
@@ -191,6 +194,7 @@ class _Run:
         self._writers = [
             Writer(f"writer-{number}", self._regions) for number in range(plan.writer_count)
         ]
+        self._administrator = Administrator(self.scheduler.random_stream("users"), self._gateways)
         self._is_peace = False
 
     def carry_out(self) -> None:
@@ -206,6 +210,7 @@ class _Run:
             self.counts["tombstone forgotten"] += region.region_witness.forgotten_count
         for writer in self._writers:
             self.counts.update(writer.counts)
+        self.counts.update(self._administrator.counts)
 
     async def _live(self) -> None:
         for region in self._regions:
@@ -227,6 +232,7 @@ class _Run:
         writing = [
             spawn(writer.run(self._plan.request_count), writer.name) for writer in self._writers
         ]
+        writing.append(spawn(self._administrator.run(self._plan.request_count), "administrator"))
         for each in writing:
             await each
         self._is_peace = True
@@ -337,6 +343,12 @@ class _Run:
             for writer in self._writers:
                 if lost := writer.acknowledged[region.name] - known:
                     raise WriteLostError(f"{region.name} has acknowledged {lost}")
+        histories = [region.region_witness.identity_history for region in self._regions]
+        for gateway in self._gateways:
+            users = gateway.index.read(identities)
+            self.counts["revocation held"] += check_revocations(
+                histories, gateway.settings.region, users
+            )
         for gateway in self._gateways:
             await gateway.tasks.run_blocking(check_rows, gateway)
         self._set_clocks(self._gateways[0].clock.wall_ms() + _ORPHANS_ARE_OLD_AFTER_MS)

@@ -2,25 +2,28 @@
 
 from __future__ import annotations
 
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from rucket.jobs import history
 from rucket.jobs.region_replication import RegionStream
 from rucket.model.region_messages import Answer, Result
+from rucket.service import user_administration
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.sending import Uploads
 from rucket.service.geo.watermarks import told_from_here
-from rucket.state import version_merging
+from rucket.state import user_commands, version_merging
 from rucket.wire import regions
 from tests.simulation.consensus.cluster import replaced
 from tests.simulation.final_checks import RowsDisagreeError
 from tests.simulation.geo.agreement import WriteLostError
+from tests.simulation.geo.revocations import RevocationUndoneError
 from tests.simulation.geo.run import Sabotage
 from tests.simulation.geo.witness import PositionAheadError
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
 
     from rucket.model.records import StreamPosition
     from rucket.model.region_messages import Batch
@@ -65,6 +68,15 @@ def _told_from_here_alone(snapshot: Snapshot, others: Sequence[str]) -> int:
     return min(told.values()) if len(told) == len(others) else 0
 
 
+@contextmanager
+def _whole_users() -> Iterator[None]:
+    """Stores and merges users by the rules of cluster version 3: the last whole record wins."""
+    with ExitStack() as stack:
+        for module in (user_administration, user_commands):
+            stack.enter_context(replaced(module, "has_entities", lambda _: False))
+        yield
+
+
 PLANTED_BUGS: dict[str, tuple[Sabotage, type[SimulationError]]] = {
     "large versions on their way count as arrived": (
         Sabotage(partial(replaced, Uploads, "settled", _forget_uploads)),
@@ -97,5 +109,9 @@ PLANTED_BUGS: dict[str, tuple[Sabotage, type[SimulationError]]] = {
     "versions from elsewhere have no references": (
         Sabotage(partial(replaced, version_merging, "acquire", _nothing)),
         RowsDisagreeError,
+    ),
+    "a user is merged as one record": (
+        Sabotage(_whole_users),
+        RevocationUndoneError,
     ),
 }

@@ -22,10 +22,15 @@ from rucket.state.changes import (
 )
 from rucket.state.commands import (
     CompleteMultipartUpload,
+    DeleteAccessKey,
     DeleteObject,
+    DeleteUser,
     ForgetHistory,
     NoteStream,
+    PutAccessKey,
+    PutEntities,
     PutObject,
+    PutUser,
     RenameObject,
     decode_command,
 )
@@ -42,6 +47,7 @@ from rucket.state.stream_rules import stream_note
 from rucket.state.tombstones import find_tombstone, winner_over
 from rucket.state.version_merging import Need, need_of
 from tests.simulation.event_witness import EventWitness
+from tests.simulation.geo.revocations import IdentityHistory, identities
 from tests.simulator.errors import SimulationError
 
 if TYPE_CHECKING:
@@ -67,6 +73,7 @@ class RegionWitness(EventWitness):
         made: versions that clients have made in this region, by name.
         replaced: versions that they have replaced or removed there.
         forgotten_count: how many tombstones were.
+        identity_history: the changes that clients have made to users and keys in this region.
         peers: the witnesses of the other regions, by name.
     """
 
@@ -75,6 +82,7 @@ class RegionWitness(EventWitness):
         self.made: dict[VersionName, ObjectMetadata] = {}
         self.replaced: set[VersionName] = set()
         self.forgotten_count = 0
+        self.identity_history = IdentityHistory()
         self.peers: Mapping[str, RegionWitness] = {}
         self._region = region
         self._untold: dict[str, list[tuple[int, int, Change]]] = {}
@@ -87,11 +95,17 @@ class RegionWitness(EventWitness):
     def _add(self, entry: LogEntry) -> None:
         command = decode_command(entry.payload)
         before = self._versions_near(command)
+        is_identity = isinstance(
+            command, PutUser | DeleteUser | PutAccessKey | DeleteAccessKey | PutEntities
+        )
+        users_before = identities(self._rows) if is_identity else {}
         super()._add(entry)
         after = self._versions_near(command)
         self.replaced |= before.keys() - after.keys()
         self.made |= {name: after[name] for name in after.keys() - before.keys()}
         place = entry.sequence_number
+        if is_identity and not idle_between(self._rows, place, place):
+            self.identity_history.add(command, entry.hlc, users_before, identities(self._rows))
         if isinstance(command, ForgetHistory):
             self.forgotten_count += len(command.tombstones)
         if isinstance(command, NoteStream):

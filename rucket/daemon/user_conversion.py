@@ -1,0 +1,45 @@
+"""Drives the conversion of users to facts after an upgrade (`rucket.state.user_conversion`)."""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING, Final
+
+from rucket.model.errors import OperatingError
+from rucket.model.names import ID_SIZE_BYTES
+from rucket.state.commands import ConvertUsers
+from rucket.state.entities import has_entities
+from rucket.state.user_conversion import has_users_to_convert
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rucket.ports.index import IndexReader
+    from rucket.ports.random import Random
+    from rucket.ports.tasks import Tasks
+    from rucket.store.store import Store
+
+_POLL_INTERVAL_S: Final = 1.0
+_PAUSE_S: Final = 0.1
+"""The pause between batches, in which clients' commands are applied."""
+
+_logger = logging.getLogger(__name__)
+
+
+async def finish_user_conversion(
+    tasks: Tasks, store: Store, index: IndexReader, random: Random, leads: Callable[[], bool]
+) -> None:
+    """Commits batches while this node leads. Returns once all users are converted."""
+    while True:
+        with index.snapshot() as snapshot:
+            has_started, has_work = has_entities(snapshot), has_users_to_convert(snapshot)
+        if has_started and not has_work:
+            return
+        pause_s = _POLL_INTERVAL_S
+        if has_work and leads():
+            try:
+                await store.commit(ConvertUsers(random.token_bytes(ID_SIZE_BYTES)))
+                pause_s = _PAUSE_S
+            except OperatingError as error:
+                _logger.debug("Users cannot be converted now, and it will be retried: %s", error)
+        await tasks.sleep(pause_s)

@@ -1,0 +1,38 @@
+"""Builds the message that carries a user to another region, or out of a backup."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket.model.region_messages import SentUser
+from rucket.state.registers import Kind, changes_noted
+from rucket.state.rows import find_user, find_user_name
+from rucket.state.user_facts import DELETION, stored_facts
+from rucket.state.user_merging import user_changed_hlc
+from rucket.state.user_view import is_converted
+from rucket.state.whole_users import with_receipts
+
+if TYPE_CHECKING:
+    from rucket.ports.index import Snapshot
+    from rucket.state.changes import UserChange
+
+
+def sent_user(snapshot: Snapshot, change: UserChange) -> SentUser | None:
+    """The current state of a user, or None if the user is gone and its name is unknown.
+
+    The message has the whole record for regions of earlier cluster versions, and all facts for the
+    others. The receiver merges the facts in one command, so a user never appears there without
+    its restrictions.
+    """
+    name = find_user_name(snapshot, "canonical_id", change.canonical_id) or change.name
+    if not name:
+        return None
+    user, removed = find_user(snapshot, name), changes_noted(snapshot, Kind.USER_REMOVAL, name)
+    facts = []
+    if user is not None and is_converted(snapshot, user.canonical_id):
+        facts = stored_facts(snapshot, user.canonical_id)
+        user = with_receipts(user, facts)
+    for user_id in removed:
+        facts += [each for each in DELETION.entities_of(snapshot, user_id) if each not in facts]
+    changed_hlc = max([user_changed_hlc(snapshot, name), *(fact.newest_hlc for fact in facts)])
+    return SentUser(name, user, changed_hlc, removed, tuple(facts))

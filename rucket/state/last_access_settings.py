@@ -1,0 +1,101 @@
+"""Keeps a deleted bucket from coming back with stale access settings. Pure.
+
+A deleted bucket comes back if another region has written to it meanwhile. Its documents then get a
+new timestamp, although they are the ones that the writing region happened to have. A policy that
+the deleting region had removed or narrowed would return.
+
+So once a bucket has been deleted, each of its access settings is also kept as an entity with its
+true timestamp. A document that was carried over takes the value of that entity.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from rucket.model.configurations import ACL, OWNERSHIP, POLICY, PUBLIC_ACCESS_BLOCK
+from rucket.model.entities import Entity
+from rucket.state.entities import EntityKind, find_entity, latest_or_deleted
+from rucket.state.rows import Codec
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rucket.model.records import BucketState
+    from rucket.ports.index import Snapshot
+
+ACCESS_DOCUMENTS: Final = (ACL, OWNERSHIP, POLICY, PUBLIC_ACCESS_BLOCK)
+
+LAST_ACCESS_SETTING: Final = EntityKind(
+    11,
+    "bucket-last-access-setting",
+    ("bucket", "owner_and_document"),
+    Codec(bytes),
+    latest_or_deleted,
+)
+
+Settings = dict[str, tuple[int, bytes | None]]
+"""The timestamp and the document of each setting, by ``OWNER_ID/DOCUMENT``."""
+
+
+def last_settings(snapshot: Snapshot, bucket_name: str) -> Settings:
+    """The stored settings of all buckets that had this name."""
+    decode = LAST_ACCESS_SETTING.codec.decode
+    return {
+        entity.key.name: (entity.hlc, None if entity.value is None else decode(entity.value))
+        for entity in LAST_ACCESS_SETTING.entities_of(snapshot, bucket_name)
+    }
+
+
+def settings_in(state: BucketState) -> list[Entity]:
+    """The settings that a state reports, and its own documents unless they were carried over."""
+    settings = list(state.last_access_settings.items())
+    if (bucket := state.bucket) is not None:
+        settings += [
+            (f"{bucket.owner_id}/{name}", (state.changed[name], bucket.configurations.get(name)))
+            for name in ACCESS_DOCUMENTS
+            if name in state.changed and not _is_carried_over(state, name)
+        ]
+    writes = [
+        (LAST_ACCESS_SETTING.write(state.name, text, name), hlc) for name, (hlc, text) in settings
+    ]
+    return [Entity(write.key, write.value, hlc) for write, hlc in writes]
+
+
+def newer_settings(snapshot: Snapshot, states: Sequence[BucketState]) -> list[Entity]:
+    """The settings in the states of one bucket that outrank the stored ones.
+
+    There are none for a name that was never deleted.
+    """
+    if not any(state.removed for state in states):
+        return []
+    rank = LAST_ACCESS_SETTING.merge_rule
+    return [
+        entity
+        for state in states
+        for entity in settings_in(state)
+        if (stored := find_entity(snapshot, entity.key)) is None or rank(entity) > rank(stored)
+    ]
+
+
+def corrected_documents(state: BucketState) -> dict[str, bytes]:
+    """The documents of a bucket, with each one that was carried over at its last known value."""
+    bucket = state.bucket
+    assert bucket is not None, "only a bucket that exists has documents"
+    documents = dict(bucket.configurations)
+    for name in ACCESS_DOCUMENTS:
+        hlc, document = state.last_access_settings.get(f"{bucket.owner_id}/{name}", (0, None))
+        # An older setting belongs to an earlier bucket of this name.
+        if hlc >= bucket.created_hlc and _is_carried_over(state, name):
+            documents.pop(name, None)
+            if document is not None:
+                documents[name] = document
+    return documents
+
+
+def _is_carried_over(state: BucketState, name: str) -> bool:
+    """Whether a document got its timestamp when the bucket came back."""
+    bucket = state.bucket
+    is_back = (
+        bucket is not None and bucket.owner_id in state.removed and state.hlc > bucket.created_hlc
+    )
+    return is_back and state.changed.get(name) == state.hlc

@@ -1,0 +1,191 @@
+"""Regions in memory that exchange real messages whenever a test says so."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from dataclasses import replace
+from functools import wraps
+from typing import TYPE_CHECKING, Any
+
+from rucket.model.region_messages import Batch, Result, decode_message, encode_message
+from rucket.ports.index import Table
+from rucket.service.commits import new_commit_id
+from rucket.service.encryption.object_encryption import NO_ENCRYPTION
+from rucket.service.geo.full_sync import FullSync
+from rucket.service.geo.incoming import IncomingChanges
+from rucket.service.geo.outgoing import OutgoingChanges
+from rucket.service.geo.own_region import CommitsOfRegion
+from rucket.service.geo.restoring import Restore, RestoreSource
+from rucket.state.apply import changes_something
+from rucket.state.changes import EntityChange, changes_of, is_told_here
+from rucket.state.cluster_version import CLUSTER_VERSION, NEWEST
+from rucket.state.commands import JoinRegions, RaiseClusterVersion
+from rucket.state.entities import has_entities
+from rucket.state.row_contents import read_whole_row, row_problems
+from rucket.store.backups.row_chunks import cut_rows
+from tests.unit.fakes import SETTINGS, FakeClock, FakeCommits, FakeIndex, FakeRandom, Node
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Sequence
+
+    from rucket.model.records import Record
+    from rucket.service.geo.restoring import RestoreReport
+    from rucket.state.changes import Change
+
+_ROW_COUNT_MAX = 100_000
+_ROUNDS_MAX = 8
+
+
+class _TimedCommits(FakeCommits):
+    """Advances the clock around each command, and keeps those that took effect."""
+
+    def __init__(self, index: FakeIndex, clock: FakeClock) -> None:
+        super().__init__(index, clock)
+        self._clock = clock
+        self.effective: list[tuple[Any, int]] = []
+
+    async def commit(self, command: Any) -> Record:
+        self._clock.now_ms += 1000
+        outcome: Any = await super().commit(command)
+        self._clock.now_ms += 1000
+        if changes_something(command, outcome):
+            self.effective.append((command, outcome.hlc))
+        return outcome
+
+
+class Site:
+    """One region, or a server on its own if `name` is empty."""
+
+    def __init__(self, name: str, version: int, clock: FakeClock, seed: int) -> None:
+        self.node = Node()
+        self.index = self.node.index
+        self.index.put(Table.META, CLUSTER_VERSION, version.to_bytes(2))
+        self._name = name
+        self._log = _TimedCommits(self.index, clock)
+        self._positions: dict[Site, int] = {}
+        self.gateway = replace(
+            self.node.gateway,
+            commits=CommitsOfRegion(self._log, name),
+            clock=clock,
+            random=FakeRandom(seed),
+            settings=replace(SETTINGS, other_regions=("other",) if name else ()),
+        )
+        self._outgoing = OutgoingChanges(
+            name, self.index, self.node.blobs, NO_ENCRYPTION, SETTINGS.sealing_key
+        )
+
+    async def commit(self, kind: Callable[..., Record], *fields: Any, **named: Any) -> Record:
+        """Commits a command with a new id."""
+        return await self.gateway.commits.commit(
+            kind(new_commit_id(self.gateway), *fields, **named)
+        )
+
+    async def finish_upgrade(self) -> None:
+        """Raises the cluster version."""
+        await self.commit(RaiseClusterVersion, NEWEST)
+
+    async def send(self, other: Site) -> bool:
+        """Sends what the log has for `other`. Returns whether it had anything."""
+        commands = self._log.effective[self._positions.get(other, 0) :]
+        self._positions[other] = len(self._log.effective)
+        changes = [
+            change
+            for command, hlc in commands
+            if is_told_here(self.index, command)
+            for change in changes_of(command, hlc)
+        ]
+        await self.send_changes(other, list(dict.fromkeys(changes)))
+        return bool(changes)
+
+    async def sync_fully(self, other: Site) -> None:
+        """Sends everything to `other`, without the log."""
+        filling: FullSync | None = FullSync()
+        while filling is not None:
+            changes, filling = filling.next(self.index)
+            await self.send_changes(other, changes)
+
+    def batch_of(self, changes: Sequence[Change]) -> Batch:
+        """The message for some changes, after encoding and decoding."""
+        told = self._outgoing.tell(changes, with_data=True)
+        assert told.change_count == len(changes)
+        return decode_message(encode_message(told.batch), Batch)
+
+    async def send_changes(self, other: Site, changes: Sequence[Change]) -> None:
+        """Sends the current state of what has changed."""
+        if not has_entities(other.index):
+            changes = [change for change in changes if not isinstance(change, EntityChange)]
+        answer = await IncomingChanges(other.gateway).hear(self.batch_of(changes))
+        assert set(answer.results) <= {Result.TAKEN, Result.GONE}
+
+    async def restore(self, source: Site) -> RestoreReport:
+        """Restores the rows that a backup of `source` has."""
+        backup = FakeIndex()
+        rows = [
+            (table, *row)
+            for table in Table
+            for row in source.index.scan_whole(table, b"", _ROW_COUNT_MAX)
+        ]
+        for chunk in cut_rows([rows]):
+            for row in chunk:
+                backup.put(*row)
+        restored = RestoreSource("backup", backup, source.node.blobs, SETTINGS.sealing_key)
+        return await Restore(self.gateway, restored, lambda _: None).run()
+
+    def problems(self) -> list[str]:
+        """What `rucket verify` finds in the rows."""
+        return [
+            f"{table.name}: {problem}"
+            for table in Table
+            for key, value in self.index.scan(table, b"", None, _ROW_COUNT_MAX)
+            for problem in row_problems(
+                self.index, table, read_whole_row(self.index, table, key, value)
+            )
+        ]
+
+
+class Sites:
+    """The sites of a test, which share a clock."""
+
+    def __init__(self) -> None:
+        self.clock = FakeClock()
+        self.all: list[Site] = []
+
+    async def add(self, name: str = "", version: int = NEWEST) -> Site:
+        """Starts a site."""
+        site = Site(name, version, self.clock, len(self.all))
+        self.all.append(site)
+        if name:
+            await site.commit(JoinRegions, name)
+        return site
+
+
+async def settle(*sites: Site) -> None:
+    """Exchanges messages, the first site's first, until no site has any left."""
+    for _ in range(_ROUNDS_MAX):
+        if not any([await one.send(other) for one in sites for other in sites if one is not other]):
+            assert [site.problems() for site in sites] == [[] for _ in sites]
+            return
+    raise AssertionError("the regions keep sending messages")
+
+
+def with_sites(test: Callable[..., Awaitable[None]]) -> Callable[..., None]:
+    """Runs an asynchronous test whose first parameter is a `Sites`."""
+
+    @wraps(test)
+    def run(**arguments: Any) -> None:
+        async def main() -> None:
+            sites = Sites()
+            try:
+                await test(sites, **arguments)
+            finally:
+                for site in sites.all:
+                    site.node.tasks.close()
+
+        asyncio.run(main())
+
+    signature = inspect.signature(test)
+    parameters = list(signature.parameters.values())[1:]
+    run.__signature__ = signature.replace(parameters=parameters)  # type: ignore[attr-defined]
+    del run.__wrapped__
+    return run

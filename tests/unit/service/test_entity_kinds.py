@@ -1,0 +1,216 @@
+"""Every declared kind of entity is stored, replicated, synced, restored and verified."""
+
+from __future__ import annotations
+
+import itertools
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+import pytest
+
+from rucket.model.entities import Entity, EntityKey, EntityWrite
+from rucket.model.errors import CorruptionError, RegionRefusesError, UnknownFormatError
+from rucket.model.records import Record
+from rucket.model.region_messages import Batch, SentEntity
+from rucket.ports.index import Table
+from rucket.service import iam
+from rucket.service.geo.incoming import IncomingChanges
+from rucket.service.users import find_requester
+from rucket.state.commands import MergeEntities, PutEntities
+from rucket.state.entities import ENTITY, EntityKind, entity_row_key, find_entity, latest_or_deleted
+from rucket.state.entity_kinds import KINDS
+from rucket.state.outcomes import Committed, Conflicted, Rejected
+from rucket.state.row_contents import decode_row
+from rucket.state.rows import Codec
+from rucket.state.user_facts import INACTIVE_KEY
+from tests.unit.fakes import ROOT, FakeIndex
+from tests.unit.service.replicating_sites import Site, Sites, settle, with_sites
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+
+class Membership(Record, frozen=True):
+    """The value of a kind that only this test declares."""
+
+    role: str
+
+
+NEW_KIND = EntityKind(999, "membership", ("group", "member"), Codec(Membership), latest_or_deleted)
+
+SAMPLES: dict[tuple[int, str], Any] = {
+    (1, "user-baseline"): True,
+    (2, "user-deletion"): "500000000001",
+    (3, "user-root-created"): 7,
+    (4, "user-display-name"): "Ada",
+    (5, "user-email"): "ada@example.com",
+    (6, "user-disabled"): True,
+    (7, "user-path"): "/team/",
+    (8, "user-inline-policy"): b"{}",
+    (9, "user-attached-policy"): True,
+    (10, "user-inactive-key"): True,
+    (11, "bucket-last-access-setting"): b"{}",
+    (999, "membership"): Membership("admin"),
+}
+"""A value of each kind. The numbers are on disk, so an entry must never change."""
+
+each_kind = pytest.mark.parametrize("kind", [*KINDS.values(), NEW_KIND], ids=lambda kind: kind.name)
+
+
+@pytest.fixture(autouse=True)
+def _declare_new_kind(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(KINDS, NEW_KIND.number, NEW_KIND)
+
+
+def _sample(kind: EntityKind[Any]) -> Any:
+    return SAMPLES[kind.number, kind.name]
+
+
+async def _write_sample(site: Site, kind: EntityKind[Any]) -> EntityKey:
+    root = find_requester(site.gateway, ROOT.name)
+    assert root is not None
+    user = await iam.create_below(site.gateway, root, "owner", "/")
+    key_id = (await iam.add_access_key(site.gateway, user)).access_key_id
+    name = key_id if kind is INACTIVE_KEY else "name" * (len(kind.key_parts) - 1)
+    write = kind.write(user.canonical_id, _sample(kind), name)
+    assert isinstance(await site.commit(PutEntities, (write,)), Committed)
+    return write.key
+
+
+def _assert_has(site: Site, source: Site, kind: EntityKind[Any], key: EntityKey) -> None:
+    assert kind.get(site.index, key.owner, key.name) == _sample(kind)
+    assert find_entity(site.index, key) == find_entity(source.index, key)
+    assert site.problems() == []
+
+
+@each_kind
+@with_sites
+async def test_an_entity_is_stored_and_replicated(sites: Sites, kind: EntityKind[Any]) -> None:
+    """It reaches another region through the log."""
+    eu, us = await sites.add("eu"), await sites.add("us")
+    key = await _write_sample(eu, kind)
+
+    await settle(eu, us)
+
+    _assert_has(eu, eu, kind, key)
+    _assert_has(us, eu, kind, key)
+
+
+@each_kind
+@with_sites
+async def test_an_entity_is_part_of_a_full_sync(sites: Sites, kind: EntityKind[Any]) -> None:
+    """It reaches another region without the log."""
+    eu, us = await sites.add("eu"), await sites.add("us")
+    key = await _write_sample(eu, kind)
+
+    await eu.sync_fully(us)
+
+    _assert_has(us, eu, kind, key)
+
+
+@each_kind
+@with_sites
+async def test_an_entity_is_backed_up_and_restored(sites: Sites, kind: EntityKind[Any]) -> None:
+    """It keeps its timestamp."""
+    source, target = await sites.add("eu"), await sites.add()
+    key = await _write_sample(source, kind)
+
+    await target.restore(source)
+
+    _assert_has(target, source, kind, key)
+
+
+@each_kind
+@with_sites
+async def test_a_tombstone_is_synced_and_keeps_an_older_value_out(
+    sites: Sites, kind: EntityKind[Any]
+) -> None:
+    """The value arrives after its deletion."""
+    eu, us = await sites.add("eu"), await sites.add("us")
+    key = kind.key("owner")
+    await eu.commit(MergeEntities, (Entity(key, None, 2),))
+
+    await eu.sync_fully(us)
+    await us.commit(MergeEntities, (Entity(key, kind.codec.encode(_sample(kind)), 1),))
+
+    assert find_entity(us.index, key) == Entity(key, None, 2)
+
+
+def _orders(kind: EntityKind[Any]) -> Iterator[tuple[Entity, ...]]:
+    key, value = kind.key("owner"), kind.codec.encode(_sample(kind))
+    states = (
+        Entity(key, value, 2),
+        Entity(key, None, 2),
+        Entity(key, value, 1, 9),
+        Entity(key, None, 0, 9),
+    )
+    return itertools.permutations(states)
+
+
+@each_kind
+def test_the_order_of_arrival_does_not_matter(kind: EntityKind[Any]) -> None:
+    """This includes equal timestamps and states that arrive twice."""
+    results = set()
+    for states in _orders(kind):
+        index = FakeIndex()
+        for entity in states:
+            kind.merge(index, entity)
+        assert not any(kind.merge(index, entity) for entity in states)
+        results.add(find_entity(index, kind.key("owner")))
+
+    assert [entity and entity.hlc for entity in results] == [2]
+
+
+@each_kind
+def test_verify_checks_the_key_and_the_value(kind: EntityKind[Any]) -> None:
+    """Both must match the declaration."""
+    entity = Entity(kind.key("owner"), kind.codec.encode(_sample(kind)), 1)
+    row_key = entity_row_key(entity.key)
+    malformed = msgspec.structs.replace(entity, value=b"\x01\xc1")
+
+    row = decode_row(Table.ENTITIES, row_key, ENTITY.encode(entity))
+
+    assert list(row.key) == ["kind", *kind.key_parts]
+    with pytest.raises(CorruptionError):
+        decode_row(Table.ENTITIES, row_key, ENTITY.encode(malformed))
+    with pytest.raises(CorruptionError):
+        decode_row(Table.ENTITIES, entity_row_key(kind.key("other")), ENTITY.encode(entity))
+
+
+@each_kind
+@with_sites
+async def test_nothing_is_stored_before_the_cluster_version_allows_it(
+    sites: Sites, kind: EntityKind[Any]
+) -> None:
+    """Nodes of the previous release may still apply the log."""
+    site = await sites.add("eu", kind.since_version - 1)
+    write = kind.write("owner", _sample(kind))
+
+    assert isinstance(await site.commit(PutEntities, (write,)), Rejected)
+    assert isinstance(
+        await site.commit(MergeEntities, (Entity(write.key, write.value, 1),)), Rejected
+    )
+    assert site.index.scan(Table.ENTITIES, b"", None, 1) == []
+
+
+@with_sites
+async def test_an_unknown_kind_is_refused_everywhere(sites: Sites) -> None:
+    """A sender keeps the entity, and `verify` reports a newer format instead of damage."""
+    site = await sites.add("eu")
+    entity = Entity(EntityKey(1000, "owner"), None, 1)
+
+    assert isinstance(await site.commit(PutEntities, (EntityWrite(entity.key, None),)), Rejected)
+    with pytest.raises(RegionRefusesError, match="kind 1000"):
+        await IncomingChanges(site.gateway).hear(Batch("us", (), (SentEntity(entity),)))
+    with pytest.raises(UnknownFormatError):
+        decode_row(Table.ENTITIES, entity_row_key(entity.key), ENTITY.encode(entity))
+
+
+@with_sites
+async def test_an_entity_from_the_future_has_to_wait(sites: Sites) -> None:
+    """Otherwise it would outrank a later local write."""
+    site = await sites.add("eu")
+
+    outcome = await site.commit(MergeEntities, (Entity(NEW_KIND.key("group"), None, 2**62),))
+
+    assert isinstance(outcome, Conflicted)

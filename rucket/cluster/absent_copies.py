@@ -59,7 +59,7 @@ class AbsentCopies:
         count.
         """
         members = self._members
-        away = frozenset(member.name for member in members.others if member.is_away)
+        away = members.out.union(member.name for member in members.others if member.is_away)
         seen = away, members.map, members.full_map
         if seen != self._seen:
             self._seen, self._running, self._next_s = seen, None, float("-inf")

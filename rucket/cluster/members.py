@@ -97,6 +97,11 @@ class Members:
             self.map = cluster_map
         return unused
 
+    @property
+    def out(self) -> frozenset[str]:
+        """The nodes that are marked out. A node without a usable device is out, but responds."""
+        return frozenset(name for name, node in self._nodes.items() if node.is_out)
+
     def of(self, names: Iterable[str]) -> list[Member]:
         """The ways to some nodes, in this order; without this one, and those that are gone."""
         by_name = self._by_name

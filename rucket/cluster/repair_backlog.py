@@ -4,8 +4,10 @@ the nodes that have each blob, and those that should.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
+import msgspec
 from typing_extensions import override
 
 from rucket.cluster.census import REPLICA, full_spare, required_count, take_census
@@ -68,7 +70,14 @@ class ClusterRepairBacklog(RepairBacklog):
                 found[member.name] = self._backlog_of(member)
             except DeviceError:
                 continue
-        return {name: Backlog(NodeWork(count)) for name, count in self._absent().items()} | found
+        absent = self._absent()
+        # Placement gives nothing to a node that is out, so its own count omits its fragments.
+        for name in self._members.out & found.keys():
+            own = found[name]
+            missing_count = own.work.missing_blobs + absent.get(name, 0)
+            work = msgspec.structs.replace(own.work, missing_blobs=missing_count)
+            found[name] = Backlog(work, is_counting=own.is_counting or name not in absent)
+        return {name: Backlog(NodeWork(count)) for name, count in absent.items()} | found
 
     def _backlog(self, report: NodeReport) -> Backlog:
         return Backlog(report.work, report.counted_placement != self._members.map.fingerprint)
@@ -110,6 +119,17 @@ class ClusterRepairBacklog(RepairBacklog):
             well = Health.WARNING if member.is_unwell else Health.HEALTHY
             found[member.name] = Health.FAILED if member.is_away else well
         return {name: health.value for name, health in found.items()}
+
+    @override
+    def writable(self) -> set[str]:
+        found = {self._members.own} if self._own().has_storage else set()
+        for member in self._members.others:
+            with suppress(DeviceError):
+                # An earlier release has no report, and leaves lost devices out of its capacity.
+                report = member.report()
+                if report.has_storage if report else member.room().size_bytes:
+                    found.add(member.name)
+        return found
 
     @override
     def locate(self, blob_ids: Sequence[BlobId]) -> list[LocatedBlob]:

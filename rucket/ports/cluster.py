@@ -202,6 +202,10 @@ class RepairBacklog(Protocol):
         """
         ...
 
+    def writable(self) -> set[str]:
+        """The nodes that respond and have a device that accepts blobs. Blocks."""
+        ...
+
     def locate(self, blob_ids: Sequence[BlobId]) -> list[LocatedBlob]:
         """Which nodes have some blobs, and which should. Blocks."""
         ...

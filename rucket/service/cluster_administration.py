@@ -28,7 +28,7 @@ from rucket.state.commands import ChangeClusterNode, PauseMoving
 from rucket.state.rows import MOVING_PAUSED, agreed_placement, cluster_nodes
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Collection, Mapping
 
     from rucket.model.bind_address import BindAddress
     from rucket.ports.cluster import Cluster, ClusterView, RepairBacklog
@@ -271,7 +271,8 @@ async def remove_node(gateway: Gateway, name: str, *, is_lost: bool, is_planned:
     Raises:
         NoSuchNode: there is none of that name.
         RegionNeedsNode: too few nodes would be left; or a reachable node is forced out although
-            too few nodes are reachable, or although it is not safe to destroy.
+            too few nodes are reachable, although it is not safe to destroy, or while another
+            removal begins.
     """
     cluster, repair_backlog = cluster_of(gateway)
     present = _present(gateway)
@@ -294,21 +295,60 @@ async def remove_node(gateway: Gateway, name: str, *, is_lost: bool, is_planned:
             "without force."
         )
     if is_lost and name in there:
-        verdict = await check_nodes(gateway, [name], Check.DESTROY)
-        if not verdict.is_safe:
-            raise RegionNeedsNode(
-                f"{name} is reachable, and it is not safe to destroy. {' '.join(verdict.reasons)} "
-                f"To move its data to other nodes first, remove {name} without force."
-            )
+        departed = _departed(gateway)
+        await _require_safe_to_destroy(gateway, name, departed)
+        if not is_planned:
+            await _claim_removal(gateway, present[name], departed)
     share = repair_backlog.moved_share(left)
     if not is_planned:
-        command = ChangeClusterNode(
-            new_commit_id(gateway),
-            name,
-            state=NodeState.GONE if is_lost else NodeState.LEAVING,
-        )
-        committed(await gateway.commits.commit(command))
+        await _set_state(gateway, name, NodeState.GONE if is_lost else NodeState.LEAVING)
     return Change(name, share, is_planned, name in there)
+
+
+def _departed(gateway: Gateway) -> dict[str, NodeState]:
+    """The nodes that are leaving or gone."""
+    nodes = _known(gateway).values()
+    return {node.name: node.state for node in nodes if node.state is not NodeState.MEMBER}
+
+
+async def _require_safe_to_destroy(
+    gateway: Gateway, name: str, departed: Mapping[str, NodeState]
+) -> None:
+    """Leaving nodes do not count, because their own forced removal may be in progress."""
+    leaving = sorted({each for each in departed if departed[each] is NodeState.LEAVING} - {name})
+    verdict = await check_nodes(gateway, [name, *leaving], Check.DESTROY)
+    if not verdict.is_safe:
+        note = f"Leaving nodes do not count: {', '.join(leaving)}. " if leaving else ""
+        raise RegionNeedsNode(
+            f"{name} is reachable, and it is not safe to destroy. {' '.join(verdict.reasons)} "
+            f"{note}To move its data to other nodes first, remove {name} without force."
+        )
+
+
+async def _claim_removal(gateway: Gateway, node: ClusterNode, departed: Collection[str]) -> None:
+    """Marks a node as leaving, and confirms that no other removal began during its check.
+
+    The Raft log orders the marks. Of two concurrent removals, the later one therefore sees the
+    earlier one, so they never both rely on the data of the other node.
+
+    Args:
+        departed: the nodes that the check did not count.
+    """
+    cluster, _ = cluster_of(gateway)
+    await _set_state(gateway, node.name, NodeState.LEAVING)
+    await cluster.read_barrier()
+    if others := sorted(_departed(gateway).keys() - {node.name, *departed}):
+        if node.state is NodeState.MEMBER:
+            await _set_state(gateway, node.name, NodeState.MEMBER)
+        raise RegionNeedsNode(
+            f"{node.name} was not removed, because the removal of {', '.join(others)} began at the "
+            "same time. Remove one node at a time."
+        )
+
+
+async def _set_state(gateway: Gateway, name: str, state: NodeState) -> None:
+    command = ChangeClusterNode(new_commit_id(gateway), name, state=state)
+    committed(await gateway.commits.commit(command))
 
 
 async def announce_maintenance(gateway: Gateway, name: str, duration_s: float) -> int:

@@ -12,21 +12,21 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import NoSuchNode, OperatingError
-from rucket.model.health import Health
 from rucket.model.records import NodeState
 from rucket.ports.cluster import UNREACHABLE
 from rucket.service.redundancy_survey import AffectedObject, affected_objects, survey
 from rucket.state.rows import agreed_placement, cluster_nodes
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator
+    from collections.abc import Collection
 
-    from rucket.ports.cluster import BlobRedundancy, ClusterView
+    from rucket.ports.cluster import BlobRedundancy, ClusterView, MemberView
     from rucket.service.gateway import Gateway
 
 EXAMPLE_COUNT_MAX: Final = 10
 _BARRIER_S_MAX: Final = 10.0
 _DEFAULT_COPY_COUNT: Final = 3
+_VOTING_ROLES: Final = ("leader", "follower")
 
 
 @enum.unique
@@ -69,11 +69,11 @@ async def check_nodes(gateway: Gateway, names: Collection[str], check: Check) ->
         reason = f"This node cannot reach a quorum ({detail}). See `rucket cluster status`."
         return Verdict(names, is_safe=False, reasons=(reason,))
     _require_known(gateway, names)
-    if reasons := tuple(_missing_quorums(gateway, await gateway.cluster.view(), names)):
+    if reasons := await _missing_quorum(gateway, names):
         return Verdict(names, is_safe=False, reasons=reasons)
     found = await survey(gateway, lambda blob: is_at_risk(blob, check), 1, excluded=names)
     # A node may have failed during the survey.
-    reasons = tuple(_missing_quorums(gateway, await gateway.cluster.view(), names))
+    reasons = await _missing_quorum(gateway, names)
     objects = await affected_objects(gateway, found.findings[:EXAMPLE_COUNT_MAX])
     if found.findings:
         down = sorted({name for blob in found.findings for name in blob.unreachable} - set(names))
@@ -112,29 +112,48 @@ def _require_known(gateway: Gateway, names: Collection[str]) -> None:
         )
 
 
-def _missing_quorums(gateway: Gateway, view: ClusterView, names: Collection[str]) -> Iterator[str]:
-    """The reasons why Raft or writes of replicas would lack a quorum without the nodes."""
+async def _missing_quorum(gateway: Gateway, names: Collection[str]) -> tuple[str, ...]:
+    """The reason why Raft or writes of replicas would lack a quorum without the nodes, if any."""
+    assert gateway.cluster is not None, "only the nodes of clusters are checked"
     assert gateway.repair_backlog is not None, "only the nodes of clusters are checked"
-    down = {member.name for member in view.members if member.role == UNREACHABLE}
-    voters = {member.name for member in view.members if member.is_voter}
-    left_count, majority = len(voters - down - set(names)), len(voters) // 2 + 1
-    if left_count < majority:
-        others = sorted((voters & down) - set(names))
-        remedy = f"Start {', '.join(others)} first." if others else "Name fewer nodes."
-        yield (
-            f"Only {left_count} of {len(voters)} voters would remain, and a quorum needs "
-            f"{majority}. {remedy}"
-        )
-        return
+    view = await gateway.cluster.view()
     with gateway.index.snapshot() as snapshot:
         choice = agreed_placement(snapshot).choice
-        storing = {node.name for node in cluster_nodes(snapshot) if node.state is NodeState.MEMBER}
+        states = {node.name: node.state for node in cluster_nodes(snapshot)}
+    gone = {name for name, state in states.items() if state is NodeState.GONE}
+    if reason := _missing_raft_quorum(view, names, gone):
+        return (reason,)
+    storing = {name for name, state in states.items() if state is NodeState.MEMBER}
     copy_count = min(_DEFAULT_COPY_COUNT if choice is None else choice.copy_count, len(storing))
-    health = gateway.repair_backlog.health()
-    writable = {name for name in storing if health.get(name, Health.FAILED) != Health.FAILED}
+    writable = storing & await gateway.tasks.run_blocking(gateway.repair_backlog.writable)
     left_count, majority = len(writable - set(names)), copy_count // 2 + 1
-    if left_count < majority:
-        yield (
-            f"Only {left_count} of the nodes would accept replicas, and a write needs {majority}. "
-            "Start the nodes that are down, or name fewer nodes."
-        )
+    # Stopping a node that accepts no replicas changes nothing, and is the way to repair it.
+    if left_count >= majority or writable.isdisjoint(names):
+        return ()
+    others = ", ".join(sorted(storing - writable - set(names)))
+    remedy = f"Start {others} with a working device first." if others else "Name fewer nodes."
+    reason = f"Only {left_count} of the nodes would accept replicas, and a write needs {majority}."
+    return (f"{reason} {remedy}",)
+
+
+def _missing_raft_quorum(view: ClusterView, names: Collection[str], gone: Collection[str]) -> str:
+    voters = [member for member in view.members if member.is_voter]
+    others = [member for member in voters if member.name not in names]
+    # A voter that has lost its Raft log is reachable as a learner, and cannot vote.
+    voting = [each for each in others if each.role in _VOTING_ROLES and each.name not in gone]
+    majority = len(voters) // 2 + 1
+    if len(voting) >= majority:
+        return ""
+    remedies = [_remedy_for(each, gone) for each in others if each not in voting]
+    return (
+        f"Only {len(voting)} of {len(voters)} voters would remain, and a quorum needs {majority}. "
+        f"{' '.join(remedies) or 'Name fewer nodes.'}"
+    )
+
+
+def _remedy_for(voter: MemberView, gone: Collection[str]) -> str:
+    if voter.name in gone:
+        return f"Wait until another node votes in place of {voter.name}."
+    if voter.role == UNREACHABLE:
+        return f"Start {voter.name} first."
+    return f"Wait until {voter.name} can vote again."

@@ -70,6 +70,10 @@ class FakeRepairBacklog(RepairBacklog):
         return {}
 
     @override
+    def writable(self) -> set[str]:
+        return set()
+
+    @override
     def locate(self, blob_ids: Sequence[BlobId]) -> list[LocatedBlob]:
         return []
 

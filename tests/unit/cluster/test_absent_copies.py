@@ -9,7 +9,9 @@ import msgspec
 from rucket.cluster.absent_copies import RECOUNT_S, AbsentCopies
 from rucket.cluster.fitting import FitOfBlobs
 from rucket.cluster.members import Members
+from rucket.cluster.repair_backlog import ClusterRepairBacklog
 from rucket.model.records import ClusterNode
+from rucket.ports.cluster import Backlog, NodeReport, NodeWork
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_ids import new_coded_blob_id, new_file_blob_id
 from tests.unit.fakes import FakeClock
@@ -73,6 +75,10 @@ class _Way:
     def is_away(self) -> bool:
         return self.name in self._cluster.away
 
+    def report(self) -> NodeReport:
+        members, _ = self._cluster.counts[self.name]
+        return NodeReport(NodeWork(), members.map.fingerprint)
+
 
 class Observer:
     def __init__(self, cluster: Cluster, name: str) -> None:
@@ -129,3 +135,17 @@ def test_a_fragment_that_no_other_node_can_have_stays_missing() -> None:
     narrow.away = {"b"}
     narrow.set_out("b")
     assert narrow.count() == ({"b": 0}, 0)
+
+
+def test_the_fragments_of_a_running_node_that_is_out_stay_missing() -> None:
+    """All devices of the node have failed. It responds, and its own count is 0 once it is out."""
+    cluster = Cluster("abcdefghijkl", _coded(10, 8, 4))
+    cluster.set_out("b")
+    members, _ = cluster.counts["a"]
+
+    def backlog(absent: Mapping[str, int]) -> Backlog | None:
+        return ClusterRepairBacklog(members, NodeReport, lambda: absent, None).work().get("b")  # type: ignore[arg-type]
+
+    assert cluster.count() == ({"b": 10}, 10)
+    assert backlog({"b": 10}) == Backlog(NodeWork(missing_blobs=10))
+    assert not backlog({}).is_known

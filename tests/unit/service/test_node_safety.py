@@ -1,0 +1,180 @@
+"""The checks before a node is stopped, destroyed or removed by force."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+import pytest
+from typing_extensions import override
+
+from rucket.model.errors import RegionNeedsNode
+from rucket.model.names import ID_SIZE_BYTES
+from rucket.model.records import NodeState
+from rucket.ports.cluster import BlobRedundancy, ClusterView, MemberView
+from rucket.service import node_safety
+from rucket.service.cluster_administration import remove_node
+from rucket.service.node_safety import Check, check_nodes
+from rucket.service.redundancy_survey import Survey
+from rucket.state.commands import ChangeClusterNode
+from rucket.state.rows import cluster_nodes
+from tests.unit.cluster_fakes import FakeCluster, FakeRepairBacklog, gateway_of
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rucket.service.gateway import Gateway
+
+SIX = ("a", "b", "c", "d", "e", "f")
+
+
+class _Cluster(FakeCluster):
+    """Reachable nodes, of which the first three are voters."""
+
+    def __init__(self, names: Sequence[str]) -> None:
+        super().__init__()
+        self.roles = {name: "follower" if name in names[:3] else "learner" for name in names}
+        self._voters = names[:3]
+
+    @override
+    async def view(self) -> ClusterView:
+        members = tuple(
+            MemberView(name, role, 0, is_voter=name in self._voters)
+            for name, role in self.roles.items()
+        )
+        return ClusterView("a", "a", 7, is_ready=True, members=members)
+
+
+class _Backlog(FakeRepairBacklog):
+    def __init__(self, names: Sequence[str], diskless: Sequence[str]) -> None:
+        self._names = names
+        self._diskless = diskless
+
+    @override
+    def health(self) -> dict[str, str]:
+        return dict.fromkeys(self._names, "healthy")
+
+    @override
+    def writable(self) -> set[str]:
+        return set(self._names) - set(self._diskless)
+
+
+async def _gateway(cluster: _Cluster, diskless: Sequence[str] = ()) -> Gateway:
+    names = list(cluster.roles)
+    gateway = replace(gateway_of(cluster), repair_backlog=_Backlog(names, diskless))
+    for number, name in enumerate(names, 1):
+        await _change(gateway, name, address=f"10.0.0.{number}:9002")
+    return gateway
+
+
+async def _change(gateway: Gateway, name: str, **fields) -> None:
+    commit_id = gateway.random.token_bytes(ID_SIZE_BYTES)
+    await gateway.commits.commit(ChangeClusterNode(commit_id, name, **fields))
+
+
+def _states(gateway: Gateway) -> dict[str, NodeState]:
+    with gateway.index.snapshot() as snapshot:
+        return {node.name: node.state for node in cluster_nodes(snapshot)}
+
+
+def _store_one_blob(monkeypatch: pytest.MonkeyPatch, concurrent_count: int = 1) -> None:
+    """Each of six nodes has a fragment of a 4+2 blob. Concurrent surveys end together."""
+    barrier = asyncio.Barrier(concurrent_count)
+
+    async def survey(gateway, is_finding, _count_max, excluded) -> Survey:
+        held = {name for name, state in _states(gateway).items() if state is not NodeState.GONE}
+        blob = BlobRedundancy(bytes(16), 4, 6, len(held), len(held - set(excluded)), True)  # noqa: FBT003
+        await barrier.wait()
+        return Survey((blob,) if is_finding(blob) else (), 1, None)
+
+    monkeypatch.setattr(node_safety, "survey", survey)
+
+
+def test_a_replaced_voter_does_not_count_until_it_votes_again() -> None:
+    """The node is reachable under the voter's name, but it is a learner without the Raft log."""
+
+    async def scenario() -> None:
+        cluster = _Cluster(SIX[:3])
+        gateway = await _gateway(cluster)
+        assert (await check_nodes(gateway, ["b"], Check.STOP)).is_safe
+
+        cluster.roles["c"] = "learner"
+
+        (reason,) = (await check_nodes(gateway, ["b"], Check.STOP)).reasons
+        assert "Only 1 of 3 voters" in reason
+        assert "Wait until c can vote" in reason
+        assert (await check_nodes(gateway, ["c"], Check.STOP)).is_safe
+
+    asyncio.run(scenario())
+
+
+def test_a_removed_voter_does_not_count_although_it_still_runs() -> None:
+    """The operator may erase a removed node at any moment."""
+
+    async def scenario() -> None:
+        gateway = await _gateway(_Cluster(SIX))
+        await _change(gateway, "c", state=NodeState.GONE)
+
+        (reason,) = (await check_nodes(gateway, ["b"], Check.STOP)).reasons
+        assert "Wait until another node votes in place of c" in reason
+
+    asyncio.run(scenario())
+
+
+def test_a_node_without_a_usable_device_does_not_count_for_the_write_quorum() -> None:
+    """That node itself may be stopped, because the operator must restart it to repair it."""
+
+    async def scenario() -> None:
+        gateway = await _gateway(_Cluster(SIX[:3]), diskless=["c"])
+        (reason,) = (await check_nodes(gateway, ["b"], Check.STOP)).reasons
+        assert "Only 1 of the nodes would accept replicas" in reason
+
+        gateway = await _gateway(_Cluster(SIX[:3]), diskless=["b", "c"])
+        assert (await check_nodes(gateway, ["c"], Check.STOP)).is_safe
+
+    asyncio.run(scenario())
+
+
+def test_concurrent_forced_removals_do_not_rely_on_each_other(monkeypatch) -> None:
+    """Each removal is safe alone, and all three together would destroy the blob."""
+
+    async def scenario() -> None:
+        _store_one_blob(monkeypatch, concurrent_count=3)
+        gateway = await _gateway(_Cluster(SIX))
+
+        results = await asyncio.gather(
+            *(remove_node(gateway, name, is_lost=True, is_planned=False) for name in "def"),
+            return_exceptions=True,
+        )
+
+        refused = {
+            name
+            for name, result in zip("def", results, strict=True)
+            if isinstance(result, RegionNeedsNode)
+        }
+        assert len(refused) >= 2
+        assert _states(gateway) == {
+            name: NodeState.MEMBER if name in {*"abc", *refused} else NodeState.GONE for name in SIX
+        }
+
+    asyncio.run(scenario())
+
+
+def test_a_forced_removal_does_not_rely_on_a_leaving_node(monkeypatch) -> None:
+    """The leaving node may be in the middle of its own forced removal."""
+
+    async def scenario() -> None:
+        _store_one_blob(monkeypatch)
+        gateway = await _gateway(_Cluster(SIX))
+        await _change(gateway, "e", state=NodeState.LEAVING)
+
+        with pytest.raises(RegionNeedsNode, match="Leaving nodes do not count: e"):
+            await remove_node(gateway, "f", is_lost=True, is_planned=False)
+        await remove_node(gateway, "e", is_lost=True, is_planned=True)
+        assert _states(gateway)["e"] is NodeState.LEAVING
+        await remove_node(gateway, "e", is_lost=True, is_planned=False)
+
+        assert (_states(gateway)["e"], _states(gateway)["f"]) == (NodeState.GONE, NodeState.MEMBER)
+
+    asyncio.run(scenario())

@@ -652,7 +652,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         if member.is_leader:
             self._learner.anchor = None
             self._pass_on_memory()
-        self._compare_clocks(member)
+        self._review_leadership(member)
         if member.is_leader and member.is_settled:
             self._divergence.reject_diverged(member)
             self._tell_learners(member)
@@ -783,15 +783,20 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         return all(greeting is not None and greeting.keeps_leases for greeting in greetings)
 
     # --- what voters have to remember
-    def _compare_clocks(self, member: Member) -> None:
-        """Has a node lead no more whose clock is wrong, as soon as another one can."""
+    def _review_leadership(self, member: Member) -> None:
+        """Transfers leadership if this node's clock is wrong, or if this node is marked out.
+
+        A running node is out when all of its devices have failed. Re-encoding runs on the leader,
+        and needs a device there.
+        """
         now_s = self._clock.monotonic_s()
         if now_s - self._compared_s < ASK_EVERY_S:
             return
         self._compared_s = now_s
         self._links.greet(sorted(self.members - {self._node}))
         self._time.judge(self.members)
-        member.is_reluctant = self._time.is_wrong
+        out = {name for name, node in self._nodes.items() if node.is_out}
+        member.is_reluctant = self._time.is_wrong or self._node in out
         if member.is_leader and member.is_reluctant:
             deviations = self._time.deviations
             right = {
@@ -799,7 +804,8 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
                 for name in member.members & self._reachable
                 if (known := deviations.get(node_of(name))) is not None and not known.is_wrong
             }
-            member.transfer(right)
+            healthy = {name for name in right if node_of(name) not in out}
+            member.transfer(healthy or (right if self._time.is_wrong else set()))
 
     def _pass_on_memory(self) -> None:
         """Has all hear how far the journals of voters go. A node that comes back may meet one first

@@ -1,0 +1,32 @@
+"""A leader whose devices have all failed is marked out, and cannot re-encode blobs."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket.model.records import ClusterNode
+from tests.simulation.consensus.cluster import run_scenario
+from tests.simulation.consensus.test_scenarios import _begin, _until
+
+if TYPE_CHECKING:
+    from tests.simulation.consensus.cluster import Cluster
+    from tests.simulator.process import SimulatedTasks
+
+
+def test_a_leader_that_is_out_transfers_leadership_to_a_voter_that_is_not() -> None:
+    """Only the leader re-encodes, and a new replica needs a device of the node that writes it."""
+
+    async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
+        healthy = await _begin(cluster, tasks)
+        nodes = [ClusterNode(name, "", is_out=name != healthy.name) for name in cluster.nodes]
+        for node in cluster.nodes.values():
+            node.log.set_nodes(nodes)
+
+        await _until(tasks, lambda: healthy.log.leads)
+
+        term = healthy.log.view().term
+        await tasks.sleep(5.0)
+        assert healthy.log.leads
+        assert healthy.log.view().term == term
+
+    run_scenario(0, scenario)

@@ -30,6 +30,7 @@ from rucket.state.last_access_settings import (
     ACCESS_DOCUMENTS,
     LAST_ACCESS_SETTING,
     corrected_documents,
+    is_carried_over,
     last_settings,
     newer_settings,
     settings_in,
@@ -263,6 +264,10 @@ def _merged(here: BucketState, there: BucketState) -> tuple[BucketState, BucketI
         is_theirs = (stamps[1], found[1] or b"") > (stamps[0], found[0] or b"")
         document = found[is_theirs]
         changed[name] = max(stamps)
+        # Before cluster version 4 there are no last access settings.
+        is_tracked = name in ACCESS_DOCUMENTS and bool(here.last_access_settings)
+        if is_tracked and is_carried_over((here, there)[is_theirs], name):
+            changed[name] = max(here.hlc, there.hlc)  # so that it still counts as carried over
         if document is not None and (changed[name] > removed_hlc or name == OBJECT_LOCK):
             documents[name] = document
     is_theirs = (there.versioning_hlc, theirs.versioning) > (here.versioning_hlc, ours.versioning)

@@ -50,10 +50,14 @@ def settings_in(state: BucketState) -> list[Entity]:
     """The settings that a state reports, and its own documents unless they were carried over."""
     settings = list(state.last_access_settings.items())
     if (bucket := state.bucket) is not None:
+        changed = state.changed
+        if bucket.created_hlc > state.removed.get(bucket.owner_id, bucket.created_hlc):
+            # Creating the bucket again has also reset the settings that it does not have.
+            changed = dict.fromkeys(ACCESS_DOCUMENTS, bucket.created_hlc) | changed
         settings += [
-            (f"{bucket.owner_id}/{name}", (state.changed[name], bucket.configurations.get(name)))
+            (f"{bucket.owner_id}/{name}", (changed[name], bucket.configurations.get(name)))
             for name in ACCESS_DOCUMENTS
-            if name in state.changed and not _is_carried_over(state, name)
+            if name in changed and not is_carried_over(state, name)
         ]
     writes = [
         (LAST_ACCESS_SETTING.write(state.name, text, name), hlc) for name, (hlc, text) in settings
@@ -85,14 +89,14 @@ def corrected_documents(state: BucketState) -> dict[str, bytes]:
     for name in ACCESS_DOCUMENTS:
         hlc, document = state.last_access_settings.get(f"{bucket.owner_id}/{name}", (0, None))
         # An older setting belongs to an earlier bucket of this name.
-        if hlc >= bucket.created_hlc and _is_carried_over(state, name):
+        if hlc >= bucket.created_hlc and is_carried_over(state, name):
             documents.pop(name, None)
             if document is not None:
                 documents[name] = document
     return documents
 
 
-def _is_carried_over(state: BucketState, name: str) -> bool:
+def is_carried_over(state: BucketState, name: str) -> bool:
     """Whether a document got its timestamp when the bucket came back."""
     bucket = state.bucket
     is_back = (

@@ -128,11 +128,12 @@ def merge_access_key(command: MergeAccessKey, hlc: int, transaction: Transaction
         command = msgspec.structs.replace(command, access_key=access_key)
         return user_merging.merge_access_key(command, hlc, transaction)
     before = find_access_key(transaction, command.access_key_id)
-    is_new = access_key is not None and before is None
-    if is_new and find_user_by_id(transaction, command.canonical_id) is None:
-        # A full sync can send a new key before the log sends its user. The log then repeats the
-        # key, so nothing must record it as merged.
-        return Committed(hlc, existed=True)
+    if access_key is not None and before is None:
+        # A full sync can send a new key before the log sends the creation of its user. The log
+        # then repeats the key, so nothing must record it as merged.
+        owner = find_user_by_id(transaction, command.canonical_id)
+        if owner is None or owner.created_hlc < access_key.user_created_hlc:
+            return Committed(hlc, existed=True)
     outcome = user_merging.merge_access_key(command, hlc, transaction)
     if not isinstance(outcome, Committed) or outcome.existed:
         return outcome

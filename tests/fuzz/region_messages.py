@@ -14,6 +14,7 @@ from rucket.model.region_messages import (
     Result,
     SentAccessKey,
     SentBucket,
+    SentEntity,
     SentKey,
     SentRemoval,
     SentUser,
@@ -26,7 +27,7 @@ from rucket.model.region_messages import (
     encode_piece,
 )
 from tests.fuzz.decoder import Decoder
-from tests.golden.values import BUCKET, HLC, ID, METADATA, USER
+from tests.golden.values import BUCKET, ENTITY, HLC, ID, METADATA, USER
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -39,7 +40,8 @@ BATCH = Batch(
     (
         SentVersion(0, "key", METADATA, b"data", ID, SentKey(ID, 65_536, bytes(32))),
         SentRemoval("bucket", "key", VersionName(HLC, ID), Tombstone(HLC, "eu", {"us": HLC})),
-        SentUser("alice", USER, HLC),
+        SentUser("alice", USER, HLC, facts=(ENTITY,)),
+        SentEntity(ENTITY),
         SentAccessKey("ALICEKEY", "alice", "secret", HLC, HLC),
         SentBucket(1),
     ),

@@ -32,6 +32,10 @@ _CORS = (
     "<CORSConfiguration><CORSRule><AllowedMethod>GET</AllowedMethod>"
     "<AllowedOrigin>http://{}</AllowedOrigin></CORSRule></CORSConfiguration>"
 )
+_PUBLIC_ACCESS_BLOCK = (
+    "<PublicAccessBlockConfiguration><BlockPublicPolicy>{}</BlockPublicPolicy>"
+    "</PublicAccessBlockConfiguration>"
+)
 _EXPECTED = {200, 204, 403, 404, 405, 409, 412}
 """Somebody else may always have been there first."""
 
@@ -203,6 +207,10 @@ class Writer:
         await self._send("PUT", path, query, {}, document)
 
     async def _configure(self) -> None:
+        if self._random.random() < 0.4:
+            block = _PUBLIC_ACCESS_BLOCK.format(self._random.choice(("true", "false"))).encode()
+            await self._send("PUT", f"/{self._passing_bucket()}", "publicAccessBlock=", {}, block)
+            return
         path = f"/{self._bucket()}"
         if self._random.random() < 0.3:
             await self._send("DELETE", path, "cors=")

@@ -17,13 +17,21 @@ from rucket.model.region_messages import (
     Answer,
     Greeting,
     Result,
+    SentEntity,
     SentVersion,
 )
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION
 from rucket.service.geo.arrival import arrival_status
 from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.stream_notes import STATE_KEY, decode_state
-from rucket.state.commands import JoinRegions, MergeVersion, PutObject
+from rucket.state.commands import (
+    JoinRegions,
+    MergeVersion,
+    PutEntities,
+    PutObject,
+    RaiseClusterVersion,
+)
+from rucket.state.last_access_settings import LAST_ACCESS_SETTING
 from rucket.state.rows import find_bucket, find_object
 from rucket.state.stream_rules import stream_note
 from tests.unit.fakes import NOW_MS, SETTINGS, Node
@@ -328,3 +336,51 @@ def test_a_version_says_whether_it_has_arrived() -> None:
 
     waits, is_there = "PENDING", "COMPLETED"
     assert asyncio.run(scenario()) == [waits, is_there, is_there, waits, waits, is_there]
+
+
+class _UpgradingPorts(_Ports):
+    """Its other region reports a cluster version.
+
+    Attributes:
+        received: the types of all changes that it was sent.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.version = 0
+        self.received: list[type] = []
+
+    def greet(self, own_name: str) -> Greeting:
+        return msgspec.structs.replace(super().greet(own_name), cluster_version=self.version)
+
+    def tell(self, batch: Batch) -> Answer:
+        self.received += map(type, batch.changes)
+        return super().tell(batch)
+
+
+def test_entities_are_withheld_until_the_other_region_is_upgraded() -> None:
+    """Objects pass meanwhile. A new leader then sends the entities, and no object again."""
+    ports = _UpgradingPorts()
+    ports.log.committed(RaiseClusterVersion(ports.log.new_id(), 4))
+
+    async def follow(stream: RegionStream) -> None:
+        while not await stream.step() or ports.state != "following":
+            pass
+
+    async def tell() -> None:
+        node = Node()
+        stream = _stream(ports, node)
+        await follow(stream)
+        write = LAST_ACCESS_SETTING.write("bucket", b"document", "owner/policy")
+        ports.log.committed(PutEntities(ports.log.new_id(), (write,)))
+        ports.put("object")
+        await follow(stream)
+        assert ports.known == {"object"}
+        assert SentEntity not in ports.received
+        ports.version, ports.received = 4, []
+        for _ in range(2):
+            await follow(_stream(ports, node))
+        node.tasks.close()
+
+    asyncio.run(tell())
+    assert ports.received == [SentEntity]

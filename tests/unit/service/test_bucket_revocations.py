@@ -8,6 +8,8 @@ import pytest
 
 from rucket.model.configurations import CORS, POLICY
 from rucket.model.records import Content
+from rucket.service.geo.incoming import IncomingChanges
+from rucket.state.changes import BucketChange
 from rucket.state.commands import CreateBucket, DeleteBucket, PutBucketConfiguration, PutObject
 from rucket.state.last_access_settings import ACCESS_DOCUMENTS
 from rucket.state.rows import find_bucket
@@ -116,5 +118,26 @@ async def test_a_bucket_does_not_come_back_with_the_policy_of_an_earlier_bucket(
     await _put_object(us)
 
     await settle(eu, us)
+
+    assert [_documents(site) for site in (eu, us)] == [{}, {}]
+
+
+@pytest.mark.parametrize("is_back_first", [False, True])
+@pytest.mark.parametrize("order", [1, -1])
+@with_sites
+async def test_a_recreated_bucket_does_not_get_the_policy_of_the_one_that_came_back(
+    sites: Sites, *, is_back_first: bool, order: int
+) -> None:
+    """The other region brings the deleted bucket back before it learns of the new one."""
+    eu, us = await _regions(sites, 2, POLICY, b"wide")
+    await _delete(eu)
+    await _put_object(us)
+    deletion = eu.batch_of([BucketChange("bucket")])
+    if is_back_first:
+        await IncomingChanges(us.gateway).hear(deletion)
+    await eu.commit(CreateBucket, "bucket", OWNER_ID)
+    await IncomingChanges(us.gateway).hear(deletion)
+
+    await settle(*[eu, us][::order])
 
     assert [_documents(site) for site in (eu, us)] == [{}, {}]

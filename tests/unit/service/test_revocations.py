@@ -360,10 +360,17 @@ async def test_a_user_that_came_back_before_the_upgrade_keeps_working(sites: Sit
     assert [_works(site, key_id) for site in (eu, us, restored)] == [True] * 3
 
 
+@pytest.mark.parametrize("is_recreated", [False, True])
 @with_sites
-async def test_a_key_that_overtakes_its_user_is_not_lost(sites: Sites) -> None:
+async def test_a_key_that_overtakes_its_user_is_not_lost(
+    sites: Sites, *, is_recreated: bool
+) -> None:
     """A full sync that has passed the users sends the key before the log sends both."""
     eu, us = await sites.add("eu"), await sites.add("us")
+    if is_recreated:
+        await _create_account(eu)
+        await settle(eu, us)
+        await user_administration.delete_user(eu.gateway, "team")
     key_id = await _create_account(eu)
 
     await eu.send_changes(us, [AccessKeyChange(key_id)])

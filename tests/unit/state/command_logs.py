@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 import msgspec
 from hypothesis import strategies as st
 
+from rucket.model.entities import Entity, EntityKey, EntityWrite
 from rucket.model.records import (
     AccessKey,
     Checksum,
@@ -37,12 +38,15 @@ from rucket.state.commands import (
     DeleteObject,
     DeleteUser,
     ForgetGarbage,
+    MergeEntities,
     MoveExtent,
     PutAccessKey,
     PutBucketConfiguration,
+    PutEntities,
     PutObject,
     PutPart,
     PutUser,
+    RaiseClusterVersion,
     WriteCondition,
 )
 from rucket.state.rows import object_row_key, part_row_key
@@ -92,6 +96,14 @@ DELETE_CONDITIONS = st.just(DeleteCondition()) | st.builds(
 )
 USERS = st.builds(User, TEXTS, OWNERS, TEXTS, st.sampled_from(["", "a@b", "A@B"]), STAMPS)
 PARTS = st.builds(Part, STAMPS, SIZES, ETAGS, CHECKSUMS, st.binary(max_size=2))
+ENTITY_KEYS = st.builds(EntityKey, st.integers(0, 12), OWNERS, TEXTS)
+ENTITY_VALUES = st.sampled_from(
+    [None, b"", b"\x01\xc3", b"\x01\xa3a@b", b"\x01\xc4\x00", b"\x01\x07"]
+)
+"""A tombstone, a malformed value, a flag, a string, bytes and a number."""
+
+ENTITY_WRITES = st.builds(EntityWrite, ENTITY_KEYS, ENTITY_VALUES)
+ENTITIES = st.builds(Entity, ENTITY_KEYS, ENTITY_VALUES, STAMPS, STAMPS)
 _NO_ID = st.just(an_id(0))
 SIMPLE_COMMANDS: st.SearchStrategy[Command] = st.one_of(
     st.builds(CreateBucket, _NO_ID, NAMES, OWNERS),
@@ -111,6 +123,9 @@ SIMPLE_COMMANDS: st.SearchStrategy[Command] = st.one_of(
     st.builds(DeleteUser, _NO_ID, TEXTS),
     st.builds(PutAccessKey, _NO_ID, st.builds(AccessKey, TEXTS, TEXTS, st.just(b"s"))),
     st.builds(DeleteAccessKey, _NO_ID, TEXTS, TEXTS),
+    st.builds(RaiseClusterVersion, _NO_ID, st.just(4)),
+    st.builds(PutEntities, _NO_ID, st.lists(ENTITY_WRITES, max_size=2).map(tuple)),
+    st.builds(MergeEntities, _NO_ID, st.lists(ENTITIES, max_size=2).map(tuple)),
     st.builds(ForgetGarbage, _NO_ID, st.lists(BLOBS, max_size=4).map(tuple)),
     st.builds(ClearLeftovers, _NO_ID),
 )

@@ -1,0 +1,86 @@
+"""A region of the previous release replicates users with an upgraded region, and is upgraded."""
+
+from __future__ import annotations
+
+import sys
+from contextlib import ExitStack, suppress
+from typing import TYPE_CHECKING, Any
+
+import boto3
+from botocore.config import Config
+from botocore.exceptions import ClientError
+
+from tests.functional.test_cluster import await_that
+from tests.functional.test_joined_regions import NAMES, Regions
+from tests.functional.test_rolling_upgrade import unpack_release
+from tests.server_process import ROOT, RucketProcess
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+FULL_ACCESS = "arn:aws:iam::aws:policy/AmazonS3FullAccess"
+READ_IAM = "arn:aws:iam::aws:policy/IAMReadOnlyAccess"
+
+
+def _iam(server: RucketProcess) -> Any:
+    return boto3.client(
+        "iam",
+        endpoint_url=server.endpoint,
+        aws_access_key_id=ROOT.access_key,
+        aws_secret_access_key=ROOT.secret_key,
+        region_name=NAMES[0],
+        config=Config(retries={"total_max_attempts": 1}),
+    )
+
+
+def _state(client: Any) -> tuple[list[str], set[str]] | None:
+    """The status of the user's keys and the attached policies; None before the user arrives."""
+    with suppress(ClientError):
+        keys = client.list_access_keys(UserName="app")["AccessKeyMetadata"]
+        attached = client.list_attached_user_policies(UserName="app")["AttachedPolicies"]
+        return [key["Status"] for key in keys], {each["PolicyArn"] for each in attached}
+    return None
+
+
+def test_a_deactivation_holds_against_a_region_of_the_previous_release(tmp_path: Path) -> None:
+    """That region can still activate the key once it has seen the deactivation."""
+    source = tmp_path / "released"
+    source.mkdir()
+    unpack_release(source)
+    regions = Regions(tmp_path)
+    new, old = regions.servers.values()
+    old.command = (sys.executable, "-m", "rucket")
+    old.environment["PYTHONPATH"] = str(source)
+
+    def await_both(status: str, *policies: str) -> None:
+        clients, expected = (_iam(new), _iam(old)), ([status], set(policies))
+        await_that(lambda: all(_state(each) == expected for each in clients), f"{expected}")
+
+    def switch(server: RucketProcess, status: str) -> None:
+        _iam(server).update_access_key(UserName="app", AccessKeyId=key_id, Status=status)
+
+    with ExitStack() as stack:
+        regions.start(stack)
+        _iam(old).create_user(UserName="app")
+        _iam(old).attach_user_policy(UserName="app", PolicyArn=FULL_ACCESS)
+        key_id = _iam(old).create_access_key(UserName="app")["AccessKey"]["AccessKeyId"]
+        await_both("Active", FULL_ACCESS)
+
+        old.stop()
+        switch(new, "Inactive")
+        new.stop()
+        old.start()
+        _iam(old).attach_user_policy(UserName="app", PolicyArn=READ_IAM)
+        new.start()
+        await_both("Inactive", FULL_ACCESS, READ_IAM)
+
+        switch(old, "Active")
+        await_both("Active", FULL_ACCESS, READ_IAM)
+
+        old.stop()
+        _iam(new).detach_user_policy(UserName="app", PolicyArn=FULL_ACCESS)
+        old.command = None
+        old.environment.clear()
+        old.start()
+        switch(old, "Inactive")
+        await_both("Inactive", READ_IAM)

@@ -23,7 +23,7 @@ from rucket.runtime.system_threads import SystemThreads
 from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.peers import Peer
 from rucket.service.geo.sending import AT_ONCE
-from rucket.wire.region_coordination import CoordinatingRegionsApp
+from rucket.wire.regions import RegionsApp
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -99,7 +99,7 @@ async def serve_regions(
     Args:
         s3: answers the requests that they hand on.
     """
-    application: Application = CoordinatingRegionsApp(gateway, s3)
+    application: Application = RegionsApp(gateway, s3)
     if tracing is not None:
         application = tracing.trace_nodes(application, "answer region")
     return await serve_nodes(

@@ -19,6 +19,7 @@ from rucket.model.errors import (
     StorageFullError,
     UnknownFormatError,
 )
+from rucket.model.key_messages import FORWARDED_TLS_HEADER, ConditionalWrite, KeyRequest
 from rucket.model.region_messages import (
     FORWARDED_HEADER,
     FORWARDED_SCHEME_HEADER,
@@ -34,8 +35,9 @@ from rucket.model.region_messages import (
     decode_piece,
     encode_message,
 )
-from rucket.ports.asgi import IS_FORWARDED, IS_ONE_TOO_MANY
+from rucket.ports.asgi import IS_FORWARDED, IS_ONE_TOO_MANY, TLS_VERSION
 from rucket.service.bucket_replication.status import replicated_from_here
+from rucket.service.geo.coordination import coordinator_of
 from rucket.service.geo.incoming import HEARD_PREFIX, IncomingChanges
 from rucket.service.geo.uploads import open_upload, take_piece
 from rucket.service.geo.watermarks import told_from_here
@@ -52,6 +54,7 @@ IDLE_S_MAX: Final = 60.0
 
 _FORWARDED: Final = FORWARDED_HEADER.encode()
 _FORWARDED_SCHEME: Final = FORWARDED_SCHEME_HEADER.encode()
+_FORWARDED_TLS: Final = FORWARDED_TLS_HEADER.encode()
 _ID = "[0-9a-f]{32}"
 _PIECE = re.compile(rf"/uploads/([0-9a-f]{{48}})/({_ID})/([0-9]{{1,5}})")
 
@@ -75,6 +78,7 @@ class RegionsApp:
         self._gateway = gateway
         self._s3 = s3
         self._hearing = IncomingChanges(gateway)
+        self._coordinator = coordinator_of(gateway)
         self._held_bytes = 0
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -84,9 +88,10 @@ class RegionsApp:
             host, _, port = headers[_FORWARDED].decode("latin-1").rpartition(":")
             scheme = headers.get(_FORWARDED_SCHEME, b"http").decode("latin-1")
             client = (host, int(port) if port.isdigit() else 0)
-            await self._s3(
-                {**scope, "client": client, "scheme": scheme, IS_FORWARDED: True}, receive, send
-            )
+            scope = {**scope, "client": client, "scheme": scheme, IS_FORWARDED: True}
+            if _FORWARDED_TLS in headers:
+                scope[TLS_VERSION] = headers[_FORWARDED_TLS].decode("latin-1")
+            await self._s3(scope, receive, send)
             return
         try:
             status, body = HTTPStatus.OK, await self._answer(scope, receive)
@@ -125,6 +130,14 @@ class RegionsApp:
                 request = decode_message(await self._read(scope, receive), UploadRequest)
                 self._check_joined()
                 return encode_message(await open_upload(self._gateway, request))
+            case "POST", "/keys" if self._coordinator is not None:
+                keys = decode_message(await self._read(scope, receive), KeyRequest)
+                self._check_joined()
+                return encode_message(await self._coordinator.keys.respond(keys))
+            case "POST", "/writes" if self._coordinator is not None:
+                write = decode_message(await self._read(scope, receive), ConditionalWrite)
+                self._check_joined()
+                return encode_message(await self._coordinator.decisions.respond(write))
             case "PUT", _ if found := _PIECE.fullmatch(path):
                 data = decode_piece(await self._read(scope, receive))
                 name, upload_id, number = found.groups()

@@ -12,7 +12,6 @@ stream would. A pull carries small bodies itself and waits for the stream to del
 from __future__ import annotations
 
 import math
-from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -23,7 +22,7 @@ from rucket.model.region_messages import Result, SentRemoval, SentVersion
 from rucket.service.geo.delivery import MERGED, RETRY_PAUSE_S, TIMEOUT_S, deliver
 from rucket.service.geo.incoming import IncomingChanges
 from rucket.service.geo.key_state import newest_versions, removals_of, state_of
-from rucket.service.geo.outgoing import SMALL_SIZE_BYTES_MAX
+from rucket.service.geo.outgoing import SMALL_SIZE_BYTES_MAX, Told
 from rucket.service.geo.peers import majority_of, reach_quorum
 from rucket.service.geo.placement import home_of, placement_of
 from rucket.state.bucket_merging import joined_as
@@ -39,7 +38,7 @@ if TYPE_CHECKING:
     from rucket.model.region_messages import Batch, SentChange
     from rucket.ports.index import Snapshot
     from rucket.service.gateway import Gateway
-    from rucket.service.geo.outgoing import OutgoingChanges, Told
+    from rucket.service.geo.outgoing import OutgoingChanges
     from rucket.service.geo.peers import Peer
     from rucket.state.changes import Change
 
@@ -51,6 +50,7 @@ _BEST_EFFORT_TIMEOUT_S: Final = 3.0
 _SKIP_UNRESPONSIVE_S: Final = 10.0
 _SLOW_LINK_BYTES_PER_S: Final = 1024 * 1024
 _POLL_PAUSE_S_MAX: Final = 1.0
+_CHANGES_PER_MESSAGE: Final = 500
 _KEYS_PER_ROUND: Final = OBJECTS_PER_REQUEST_MAX // 2
 """A pull adds at most one reference for each reference that it is given."""
 
@@ -83,12 +83,19 @@ class KeySync:
         changes = self._changes(bucket_name, refs, state_of)
 
         async def send(peer: Peer) -> bool:
-            rest = changes
-            while rest:
-                told = await self._encode(rest, with_data=True)
+            # The peer usually has most versions, so the first pass carries no data.
+            wanted: list[Change] = []
+            for start in range(0, len(changes), _CHANGES_PER_MESSAGE):
+                some = changes[start : start + _CHANGES_PER_MESSAGE]
+                told = await self._encode(some)
+                answer = await peer.call(peer.messages, TIMEOUT_S, peer.region.tell, told.batch)
+                results = zip(told.sources, answer.results, strict=True)
+                wanted += [some[source] for source, result in results if result not in MERGED]
+            while wanted:
+                told = await self._encode(wanted, with_data=True)
                 if not await deliver(peer, self._outgoing, told) <= MERGED:
                     return False
-                rest = rest[told.change_count :]
+                wanted = wanted[told.change_count :]
             return True
 
         if not await reach_quorum(self._gateway.tasks, [peer], 1, send, TIMEOUT_S):
@@ -285,8 +292,22 @@ class KeySync:
         return [ref for ref in dict.fromkeys([*refs, *newest]) if ref not in settled]
 
     async def _encode(self, changes: Sequence[Change], *, with_data: bool = False) -> Told:
-        encode = partial(self._outgoing.tell, changes, with_data=with_data)
-        return await self._gateway.tasks.run_blocking(encode)
+        """Encode changes of one bucket. With data, only the first changes may fit."""
+        return await self._gateway.tasks.run_blocking(self._encode_now, changes, with_data)
+
+    def _encode_now(self, changes: Sequence[Change], with_data: bool) -> Told:  # noqa: FBT001
+        told = self._outgoing.tell(changes, with_data=with_data)
+        # `tell` limits a batch by the size of its bodies, even when it leaves the bodies out.
+        while not with_data and (count := told.change_count) < len(changes):
+            more = self._outgoing.tell(changes[count:], with_data=False)
+            batch = msgspec.structs.replace(
+                told.batch,
+                buckets=more.batch.buckets or told.batch.buckets,
+                changes=told.batch.changes + more.batch.changes,
+            )
+            sources = told.sources + [count + source for source in more.sources]
+            told = Told(batch, told.contents + more.contents, sources, count + more.change_count)
+        return told
 
     async def _merge(self, batch: Batch) -> list[tuple[SentChange, Result]]:
         """Merge a batch. The result of a change that needs no further attempt is TAKEN."""

@@ -38,6 +38,7 @@ from rucket.ports.jobs import JobName
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock
 from rucket.runtime.system_threads import SystemThreads
+from rucket.service.peer_deletions import permit_peer_deletion
 from rucket.store.index.sqlite_index import SqliteIndexReader
 from rucket.store.log_cursors import LogCursors
 from rucket.wire.copies import CopiesApp
@@ -60,6 +61,7 @@ if TYPE_CHECKING:
     from rucket.ports.copies import CopyStore
     from rucket.ports.devices import DeviceView
     from rucket.ports.index import IndexReader
+    from rucket.service.gateway import Gateway
     from rucket.store.lease_files import LeaseFiles
 
 _THREAD_COUNT: Final = 8
@@ -137,6 +139,7 @@ async def serve_copies(
     leases: LeaseFiles,
     tls: ssl.SSLContext,
     tracing: RequestTracing | None,
+    gateway: Gateway,
 ) -> CopiesService:
     """Answers other nodes from now on; all gateway processes share the port.
 
@@ -159,6 +162,7 @@ async def serve_copies(
         partial(room_of, DeviceWatch(str(settings.storage.data_dir))),
         partial(read_for_others, OsDisk(), directory.log, open_index),
         jobs_file(directory).read,
+        partial(permit_peer_deletion, gateway),
     )
     if tracing is not None:
         application = tracing.trace_nodes(application, "answer node")

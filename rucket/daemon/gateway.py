@@ -91,6 +91,7 @@ async def main(
             build_leases(settings),
             parts.cluster.identity.server,
             tracing,
+            parts.gateway,
         )
     regions = None
     if settings.geo.is_on:

@@ -14,10 +14,12 @@ from rucket.model.errors import (
     OverloadedError,
     StorageFullError,
 )
+from rucket.model.names import BlobId
 from rucket.model.records import Content, Extent
 from rucket.service.geo.own_region import CommitsOfRegion
 from rucket.service.ingest import commit_new_blobs, discard, store_small_blob
-from rucket.state.commands import PutObject
+from rucket.service.peer_deletions import permit_peer_deletion
+from rucket.state.commands import DeleteObject, PutObject
 from tests.unit.service.world import World
 from tests.unit.state.applied_log import an_id, metadata
 
@@ -83,3 +85,25 @@ def test_the_blob_of_a_shed_commit_is_discarded() -> None:
         world.run(commit_new_blobs(world.gateway, put, put.content))
 
     assert not world.blobs.finished
+
+
+@pytest.mark.parametrize(
+    ("state", "is_deleted"), [("current", False), ("catches up", True), ("full", True)]
+)
+def test_a_peer_cannot_delete_a_blob_that_a_current_index_references(
+    state: str, *, is_deleted: bool
+) -> None:
+    """A node that lags catches up first, and a node that cannot catch up trusts the peer."""
+    world, put = _written()
+    world.commits.apply(put)
+
+    async def read_barrier() -> None:
+        if state == "full":
+            raise DeviceUnavailableError("no free space")
+        if state == "catches up":
+            world.commits.apply(DeleteObject(an_id(2), put.bucket_id, "key"))
+
+    gateway = replace(world.gateway, cluster=SimpleNamespace(read_barrier=read_barrier))
+    permit = world.run(permit_peer_deletion(gateway, [BlobId(put.content.extents[0].blob_id)]))
+
+    assert bool(permit.blob_ids) == is_deleted

@@ -1,0 +1,35 @@
+"""Checks the blob deletions that other nodes request."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from rucket import removal
+from rucket.model.errors import OperatingError
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rucket.model.names import BlobId
+    from rucket.service.gateway import Gateway
+
+BARRIER_S_MAX: Final = 2.0
+
+
+async def permit_peer_deletion(gateway: Gateway, blob_ids: Sequence[BlobId]) -> removal.Permit:
+    """The blobs to delete: all except those that a current index references.
+
+    A node that cannot catch up deletes all of them. If its disk is full, it needs the space before
+    it can apply the commands that dropped the references.
+    """
+    assert gateway.cluster is not None, "only nodes of a cluster have peers"
+    with gateway.index.snapshot() as snapshot:
+        permit = removal.permit_peer_request(snapshot, blob_ids)
+    if len(permit.blob_ids) == len(blob_ids):
+        return permit
+    try:
+        await gateway.tasks.within(BARRIER_S_MAX, gateway.cluster.read_barrier())
+    except (OperatingError, TimeoutError):
+        return removal.permit_peer_request(None, blob_ids)
+    with gateway.index.snapshot() as snapshot:
+        return removal.permit_peer_request(snapshot, blob_ids)

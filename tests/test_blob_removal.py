@@ -61,6 +61,7 @@ _WITHOUT_BLOB_FILES = (
     "daemon/backup_files.py",
     "daemon/cluster_backup.py",
     "daemon/damaged_metadata.py",
+    "daemon/index_repair.py",
     "daemon/offline_acceptance.py",
     "daemon/offline_leaving.py",
     "daemon/offline_log_repair.py",

@@ -38,7 +38,6 @@ from rucket.ports.jobs import JobName
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.jobs.blob_users import BlobUser
     from rucket.jobs.scrub_findings import Portion
     from rucket.jobs.throttle import Throttle
     from rucket.model.names import BlobId
@@ -47,6 +46,7 @@ if TYPE_CHECKING:
     from rucket.ports.clock import Clock
     from rucket.ports.index import IndexReader
     from rucket.ports.tasks import Tasks
+    from rucket.state.blob_users import BlobUser
 
 QUARANTINE_REPORT_FORMAT_VERSION: Final = 1
 SEARCHES_PER_CYCLE_MAX: Final = 100

@@ -14,7 +14,8 @@ from rucket.cluster import (
 )
 from rucket.cluster.consensus import journal
 from rucket.daemon import current_index
-from rucket.jobs import garbage, refitting
+from rucket.jobs import garbage, missed_deletions, refitting
+from rucket.service import ingest
 from rucket.wire.sigv4 import header_auth
 from tests.simulation.consensus.cluster import replaced
 from tests.unit.state.applied_log import removing_at_most
@@ -37,6 +38,9 @@ def small_limits(*, has_short_journals: bool) -> Iterator[None]:
         (refitting, "LOOK_S_MAX", 10.0),
         (refitting, "RETRY_S", 1.0),
         (garbage, "ORPHAN_INTERVAL_S", ORPHAN_INTERVAL_S),
+        (garbage, "ORPHAN_RETRY_S", 1.0),
+        (missed_deletions, "INTERVAL_S", 2.0),
+        (ingest, "SMALL_SIZE_BYTES_MAX", 2000),  # Smaller bodies are never erasure-coded.
         (header_auth, "SKEW_MS_MAX", 10**9),  # Nodes with a stepped clock still serve requests.
         (current_index, "LOOK_S", 0.5),
         (current_index, "AGE_S_MAX", 2.0),

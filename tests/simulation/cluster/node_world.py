@@ -14,7 +14,6 @@ from rucket.cluster.cluster_read_floor import floor_of_all, floor_of_member
 from rucket.cluster.excess_copies import ExcessCopyPorts, ExcessCopyRemover
 from rucket.cluster.fitting import FitOfBlobs
 from rucket.cluster.members import Members
-from rucket.cluster.placement import COPY_COUNT, Rule
 from rucket.cluster.replica_repair import RepairPorts, ReplicaRepairer
 from rucket.cluster.replicated_blobs import ReplicatedBlobs
 from rucket.cluster.replicated_log import MemberPorts, ReplicatedLog
@@ -27,6 +26,7 @@ from rucket.daemon.version_raising import NodeOfCluster, raise_with_others
 from rucket.jobs.checkpoints import Checkpointing
 from rucket.jobs.compaction import PacedCompaction, named_blobs
 from rucket.jobs.garbage import orphans_job
+from rucket.jobs.missed_deletions import MissedDeletions
 from rucket.jobs.refitting import Refitting
 from rucket.model.errors import StorageFullError
 from rucket.net.commit_server import CommitServer
@@ -44,6 +44,7 @@ from rucket.store.wal.reader import log_bytes_after
 from rucket.store.wal.tail import LogTail
 from rucket.store.wal.wal import Wal
 from tests.simulation.cluster.limits import OUT_AFTER_S
+from tests.simulation.cluster.situations import Situation
 from tests.simulation.cluster.ways import Ways
 from tests.simulation.consensus.cluster import MemberNetwork
 from tests.simulation.event_witness import WitnessedLog
@@ -62,7 +63,7 @@ if TYPE_CHECKING:
     from rucket.ports.blobs import Blobs
     from rucket.ports.log import LogEntry
     from rucket.service.gateway import Gateway
-    from tests.simulation.cluster.run import Cluster
+    from tests.simulation.cluster.cluster import Cluster
     from tests.simulation.role import Role
 
 JOURNAL = "/data/consensus"
@@ -171,9 +172,9 @@ class NodeWorld(World):
         self.cluster = cluster
         self.name = name
         self.repair = RepairCounts()
-        self._lease_s = cluster.reader_lease_s
+        self._lease_s = cluster.plan.reader_lease_s
         self.log: ReplicatedLog | None = None
-        self._disk_count = self._onlooker_count = 0
+        self._disk_count = 0
         self._members: dict[Process, Members] = {}
         self._ways: dict[Process, Ways] = {}
         self._serving: dict[Process, Any] = {}
@@ -183,10 +184,10 @@ class NodeWorld(World):
         self.described = SimpleNamespace(
             node_id=name,
             members={each: address_of(each) for each in {*cluster.founders, name}},
-            location="",
+            location=cluster.location_of(name),
             weight=1.0,
-            placement=Rule.REPLICATED,
-            copies=COPY_COUNT,
+            placement=cluster.placement.rule,
+            copies=cluster.placement.copy_count,
         )
         self.is_retired = self.is_halted = False
 
@@ -200,17 +201,13 @@ class NodeWorld(World):
         return _SparseDisk(self, process)
 
     def prepare_disk(self) -> None:
-        """See `World.prepare_disk`."""
-        setup = self.machine.start("setup")
-        self._prepare_devices(setup)
-        setup.kill()
+        """Does nothing, because a node prepares an empty disk when it starts."""
 
     def replace_disk(self) -> None:
         """Has the node come back with an empty one."""
         self.kill_all()
         self.machine = self._new_machine(f"{self.prefix}machine")
         self._row_stamps = self.settings.make_row_stamps()
-        self.prepare_disk()
 
     def may_start(self, role: Role) -> bool:
         """See `World.may_start`."""
@@ -233,11 +230,6 @@ class NodeWorld(World):
 
     # --- metadata
 
-    @property
-    def known(self) -> Collection[str]:
-        """The nodes that its log talks to: all."""
-        return self.cluster.nodes.keys()
-
     async def _run_node(self, process: Process) -> None:
         cluster, machine = self.cluster, self.machine
         tasks, disk = SimulatedTasks(process), machine.device.attach(process)
@@ -250,6 +242,12 @@ class NodeWorld(World):
             strategy = SyncStrategy(mode)
             return Wal(disk, directory, tasks, machine.clock, random, size_bytes, sync=strategy)
 
+        def update(known: KnownCluster) -> None:
+            peers.clear()
+            peers.update(node.name for node in known.nodes)
+            log.set_nodes(known.nodes)
+
+        peers = set(self.described.members)  # Connections from other nodes are refused.
         commands = wal(LOG_DIRECTORY, SyncMode.NEVER)
         log = ReplicatedLog(
             self.name,
@@ -260,7 +258,7 @@ class NodeWorld(World):
                 commands,
                 JOURNAL,
                 lambda: wal(JOURNAL, SyncMode.ALWAYS),
-                MemberNetwork(cluster, self.name, process),  # type: ignore[arg-type]
+                MemberNetwork(cluster, self.name, process, peers.__contains__),
                 tasks,
                 machine.clock,
                 random,
@@ -278,7 +276,7 @@ class NodeWorld(World):
 
         def recover() -> None:
             if begin_with_seed(disk, PLACES, index, random):
-                cluster.counts["began with a checkpoint of others"] += 1
+                cluster.note(Situation.SNAPSHOT_INSTALLED)
             with index.snapshot() as snapshot:
                 log.open(*applied_position(snapshot))
             store.recover()
@@ -289,12 +287,7 @@ class NodeWorld(World):
         process.at_end(self._has_no_log)
         tasks.spawn_essential(store.run(), "store")
         tasks.spawn_essential(self._flush_often(store, tasks), "flushes")
-        follow = follow_nodes(
-            tasks,
-            index,
-            self.described,
-            lambda known: log.set_nodes(known.nodes),
-        )
+        follow = follow_nodes(tasks, index, self.described, update, lambda: log.members)
         tasks.spawn_essential(follow, "nodes")
         node = NodeOfCluster(self.name, log, cluster.versions)
         raising = raise_with_others(tasks, store, index, random, node)
@@ -388,12 +381,14 @@ class NodeWorld(World):
             members, self.cluster.redundancy, self.machine.clock, OUT_AFTER_S, lambda: Room(0, 1)
         )
         refitting = Refitting(gateway, fit, self.repair, _COPYING_BYTES_PER_S, widening=widening)
+        log = LogTail(self._disk(process), LOG_DIRECTORY)
         jobs = [
             *self._jobs(gateway, process),
             self._unfailing(self._checkpoints(gateway, process)),
             keeping.job(JobName.REPAIR, _RETRY_S),
             refitting.job(),
             orphans_job(gateway),
+            MissedDeletions(gateway, log, lambda: members.others, current_index).job(),
         ]
         run_jobs(gateway, jobs)
         spawn = gateway.tasks.spawn_essential
@@ -410,7 +405,8 @@ class NodeWorld(World):
     def _floors(self, process: Process) -> Callable[[], int | None]:
         leases = LeaseFiles(self._disk(process), _LEASES, self.machine.clock, self._lease_s)
         members = self.members_of(process)
-        return floor_of_all(leases.lowest_floor_hlc, members, self.machine.clock, self._lease_s)
+        silence_s_max = min(self._lease_s, OUT_AFTER_S)
+        return floor_of_all(leases.lowest_floor_hlc, members, self.machine.clock, silence_s_max)
 
     def _checkpoints(self, gateway: Gateway, process: Process) -> Job:
         """A checkpoint is due whenever there is news."""
@@ -459,9 +455,3 @@ class NodeWorld(World):
         )
         jobs = [keeper, surplus]
         return PacedCompaction(gateway.tasks, jobs, _COPYING_BYTES_PER_S, _REST_S), surplus
-
-    def new_onlooker(self) -> Gateway:
-        """A gateway in a process of its own, which looks at the node and changes nothing."""
-        self._onlooker_count += 1
-        name = f"{self.prefix}onlooker-{self._onlooker_count}"
-        return self._make_gateway(Process(self.scheduler, name))

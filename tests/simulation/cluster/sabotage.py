@@ -1,91 +1,210 @@
-"""Bugs that are planted to see whether runs of a whole cluster find them, each with how."""
+"""Bugs that tests plant in the product to show that the cluster simulator finds them."""
 
 from __future__ import annotations
 
-from contextlib import contextmanager
-from functools import partial
-from typing import TYPE_CHECKING
+import math
+from contextlib import ExitStack, contextmanager
+from typing import TYPE_CHECKING, Any, NamedTuple
 
+from rucket.cluster import census, cluster_read_floor, replica_repair
 from rucket.cluster.absences import Absences
+from rucket.cluster.fitting import FitOfBlobs
 from rucket.cluster.members import Members
+from rucket.cluster.placement import ClusterMap
 from rucket.cluster.replica_repair import ReplicaRepairer
 from rucket.cluster.replicated_blobs import ReplicatedBlobs
-from rucket.net.remote_commits import RemoteCommits
-from tests.simulation.cluster.run import NotRepairedError, Sabotage
+from rucket.cluster.surplus_removal import SurplusRemoval
+from rucket.cluster.widening import WideningPolicy
+from rucket.daemon import nodes_out
+from rucket.jobs import garbage
+from rucket.model.errors import DeviceError
+from rucket.net import remote_commits
+from rucket.service.read_floor import StallDetector
+from rucket.store.blobs import file_blobs
+from rucket.store.blobs.node_blobs import NodeBlobs
+from rucket_platform.histories.linearizability import ConsistencyError
+from tests.simulation.cluster.cluster import (
+    GarbageRemainsError,
+    NotRepairedError,
+    NotWidenedError,
+    ZoneToleranceError,
+)
+from tests.simulation.cluster.safety import (
+    OverwrittenError,
+    RedundancyLoweredError,
+    TooFewCopiesError,
+)
+from tests.simulation.cluster.scenarios import NotReportedError, WronglyOutError
 from tests.simulation.consensus.cluster import replaced
-from tests.simulation.role import ProcessFailedError
 from tests.simulation.s3_client import UnexpectedAnswerError
-from tests.simulator.errors import SimulationError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from rucket.cluster.placement import Policy
-    from rucket.model.records import ClusterNode
-    from rucket.ports.copies import Member
+    from collections.abc import Iterator, Sequence
 
 _update = Members.update
+_ask_floor = cluster_read_floor._SeenMember.ask
+_message_again = remote_commits._Question.message_again
 
 
-def _know_the_first(
-    self: Members, nodes: Iterable[ClusterNode], policy: Policy | None = None
-) -> list[Member]:
-    """Goes by the nodes that there were at the start of the process."""
-    return [] if self.map.nodes else _update(self, nodes, policy)
+class PlantedBug(NamedTuple):
+    """A bug, and how it is found.
+
+    Attributes:
+        scenario: the directed scenario that finds it, or None if seeded runs do.
+        finding: the error with which a run must fail.
+        patches: each names a class or module, an attribute of it, and the replacement.
+    """
+
+    scenario: str | None
+    finding: type[BaseException] | tuple[type[BaseException], ...]
+    patches: Sequence[tuple[Any, str, Any]]
+
+    @contextmanager
+    def planted(self) -> Iterator[None]:
+        """Applies the patches."""
+        with ExitStack() as stack:
+            for patch in self.patches:
+                stack.enter_context(replaced(*patch))
+            yield
 
 
-@contextmanager
-def _leave_copies_to_repair() -> Iterator[None]:
-    """Others get a copy later, and nobody waits for it."""
-    with (
-        replaced(ReplicatedBlobs, "_needed_count", lambda *_: 0),
-        replaced(ReplicatedBlobs, "keepers_of", lambda *_: []),
-    ):
-        yield
+def _build_by_position(holders: Sequence[str], found: census.Census) -> dict[str, int]:
+    """Gives every holder the fragment of its position, whichever fragment it has now."""
+    return {name: at for at, name in enumerate(holders) if found.numbers.get(name) != at}
 
 
-async def _ask_nobody(_: RemoteCommits) -> None:
+def _count_files(self: census.Census, without: Sequence[str] = ()) -> int:
+    return len(self.numbers.keys() - set(without))
+
+
+def _repeat_as_first_attempt(self: Any, position: int) -> bytes:
+    message = _message_again(self, position)
+    self.is_repeated = False
+    return message
+
+
+def _wait_for_ever(self: Any, clock: Any, _silence_s_max: float) -> int | None:
+    return _ask_floor(self, clock, math.inf)
+
+
+def _stored_unless_not_found(own: Any, blob_id: Any) -> int | None:
+    """Takes a file on a dead device for present."""
+    try:
+        own.open(blob_id).close()
+    except FileNotFoundError:
+        return None
+    except DeviceError:
+        return census.REPLICA
+    return census.stored_number(own, blob_id)
+
+
+def _only_own_or_first_device(self: NodeBlobs, blob_id: Any) -> Iterator[int]:
+    return iter(dict.fromkeys((self.device_of(blob_id), 0)))
+
+
+async def _delete_everywhere(gateway: Any, blob_ids: Sequence[Any]) -> int:
+    for blob_id in blob_ids:
+        await gateway.tasks.run_blocking(gateway.blobs.delete, blob_id)
+    return len(blob_ids)
+
+
+def _keep_first_members(self: Members, nodes: Any, policy: Any = None) -> list[Any]:
+    """Ignores nodes that the process did not know when it started."""
+    known = [node for node in nodes if not self._nodes or node.name in self._nodes]
+    return _update(self, known, policy)
+
+
+async def _do_nothing(*_: object) -> None:
     return
 
 
-PLANTED_BUGS: dict[str, tuple[Sabotage, type[Exception]]] = {
-    "writes are answered with one copy": (
-        Sabotage(
-            _leave_copies_to_repair,
-            {
-                "fragments_from_bytes": 1024 * 1024,
-                "inline_size_bytes_max": 0,
-                "grows": False,
-                "shrinks": False,
-            },
-        ),
-        ProcessFailedError,
+PLANTED_BUGS: dict[str, PlantedBug] = {
+    "repair overwrites fragments": PlantedBug(
+        "placement-change",
+        OverwrittenError,
+        [
+            (replica_repair, "fragments_to_build", _build_by_position),
+            (SurplusRemoval, "remove_duplicate", lambda *_: True),
+            (file_blobs, "_sync_if_intact", lambda *_: False),
+        ],
     ),
-    "a fragment too few isn't noticed": (
-        Sabotage(
-            partial(replaced, ReplicaRepairer, "_number_to_build", lambda *_: None),
-            {"fragments_from_bytes": 1, "inline_size_bytes_max": 0, "node_count": 4},
-        ),
+    "guards count files instead of distinct fragments": PlantedBug(
+        "removal-with-duplicates", RedundancyLoweredError, [(census.Census, "count", _count_files)]
+    ),
+    "duplicate fragments are not detected": PlantedBug(
+        "duplicate-fragments",
         NotRepairedError,
+        [(ReplicaRepairer, "_needs_census", lambda *_: False)],
     ),
-    "lost copies aren't made again": (
-        Sabotage(partial(replaced, ReplicaRepairer, "step", lambda _: 0)),
-        NotRepairedError,
+    "re-encoding does not wait for the new fragments": PlantedBug(
+        "returning-node", RedundancyLoweredError, [(FitOfBlobs, "is_as_safe", lambda *_: True)]
     ),
-    "a node that stays away isn't made up for": (
-        Sabotage(partial(replaced, Absences, "next_change", lambda *_: None)),
-        NotRepairedError,
+    "a refused repeat of a commit counts as failed": PlantedBug(
+        "refused-repeat",
+        TooFewCopiesError,
+        [(remote_commits._Question, "message_again", _repeat_as_first_attempt)],
     ),
-    "a node that is back doesn't count again": (
-        Sabotage(partial(replaced, Absences, "_why_it_counts", lambda *_: "")),
-        NotRepairedError,
+    "orphans are removed on all nodes by one clock": PlantedBug(
+        "clock-step-before-commit", TooFewCopiesError, [(garbage, "_abandon", _delete_everywhere)]
     ),
-    "nodes that come aren't noticed": (
-        Sabotage(partial(replaced, Members, "update", _know_the_first)),
-        SimulationError,
+    "a stuck node stalls garbage collection": PlantedBug(
+        "stuck-node", GarbageRemainsError, [(StallDetector, "stalled_s", _do_nothing)]
     ),
-    "reads don't ask who leads": (
-        Sabotage(partial(replaced, RemoteCommits, "read_barrier", _ask_nobody)),
-        UnexpectedAnswerError,
+    "a full node stalls garbage collection": PlantedBug(
+        "full-node", GarbageRemainsError, [(StallDetector, "stalled_s", _do_nothing)]
+    ),
+    "a dead node stalls garbage collection": PlantedBug(
+        "dead-node", GarbageRemainsError, [(cluster_read_floor._SeenMember, "ask", _wait_for_ever)]
+    ),
+    "copies on a dead device count as present": PlantedBug(
+        "dead-device",
+        NotReportedError,
+        [(replica_repair, "stored_number", _stored_unless_not_found)],
+    ),
+    "copies on a dead device are not rebuilt": PlantedBug(
+        "dead-first-device", NotRepairedError, [(NodeBlobs, "_where", _only_own_or_first_device)]
+    ),
+    "one dead node ends zone tolerance": PlantedBug(
+        "dead-node-in-zones",
+        ZoneToleranceError,
+        [(ClusterMap, "domain_spare_count", lambda *_: None)],
+    ),
+    "a returning zone gets no grace period": PlantedBug(
+        "returning-zone", WronglyOutError, [(Absences, "defer_awaited", lambda *_: None)]
+    ),
+    "blobs are never widened again": PlantedBug(
+        "returning-node", NotWidenedError, [(WideningPolicy, "is_too_narrow", lambda *_: False)]
+    ),
+    "the leader's view alone marks nodes out": PlantedBug(
+        "leader-without-blob-port",
+        WronglyOutError,
+        [(nodes_out, "is_confirmed_down", lambda *_: True)],
+    ),
+    "writes are acknowledged with one replica": PlantedBug(
+        "stuck-node",
+        TooFewCopiesError,
+        [
+            (ReplicatedBlobs, "_needed_count", lambda *_: 0),
+            (ReplicatedBlobs, "keepers_of", lambda *_: []),
+        ],
+    ),
+    "missing fragments are not rebuilt": PlantedBug(
+        "dead-device", NotRepairedError, [(ReplicaRepairer, "_build_fragment", lambda *_: iter(()))]
+    ),
+    "a dead node is never marked out": PlantedBug(
+        "returning-node", NotRepairedError, [(Absences, "next_change", lambda *_: None)]
+    ),
+    "a node that is back stays out": PlantedBug(
+        "returning-node", NotRepairedError, [(Absences, "_why_it_counts", lambda *_: "")]
+    ),
+    "new nodes are not noticed": PlantedBug(
+        "paused-growth",
+        (NotRepairedError, NotWidenedError),
+        [(Members, "update", _keep_first_members)],
+    ),
+    "reads skip the read barrier": PlantedBug(
+        None,
+        (UnexpectedAnswerError, ConsistencyError),
+        [(remote_commits.RemoteCommits, "read_barrier", _do_nothing)],
     ),
 }

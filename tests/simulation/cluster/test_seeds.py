@@ -1,64 +1,72 @@
-"""Runs of a cluster of whole servers, each from one seed.
+"""Simulated clusters of whole servers, in seeded runs and in directed scenarios.
 
-More seeds: ``python -m tests.simulation.cluster 0..1000``.
+For more seeds, run ``python -m tests.simulation.cluster 0..300``.
 """
 
 from __future__ import annotations
 
 import pytest
 
+from tests.simulation.cluster.__main__ import main
+from tests.simulation.cluster.plan import FAULTS, Plan
 from tests.simulation.cluster.run import ClusterFailedError, run_seed
 from tests.simulation.cluster.sabotage import PLANTED_BUGS
+from tests.simulation.cluster.scenarios import SCENARIOS
+from tests.simulation.cluster.situations import Situation, size_of
 
-SEEDS = (0, 4, 15, 7, 9, *range(20, 30))
-SEEDS_FOR_BUGS = range(40)
-FOUND_SOON = {
-    "a fragment too few isn't noticed": 1,
-    "lost copies aren't made again": 1,
-    "a node that stays away isn't made up for": 1,
-    "a node that is back doesn't count again": 1,
-}
-"""A seed that finds a planted bug which most don't. It is tried first; the others count as well."""
+SEEDS = (0, 2, 6, 13)
+SEEDS_FOR_BUGS = range(12)
+"""Tests stop at the first seed that finds a bug, which is usually the first seed."""
 
 
-def test_a_cluster_loses_nothing_and_heals() -> None:
-    """Whatever happens to its nodes and between them, and whoever comes or goes: as many seeds are
-    run as it takes until all of it has happened.
-    """
-    missing = {
-        "began with a checkpoint",
-        "cut power in the middle",
-        "lose disk",
-        "made up for",
-        "node added",
-        "node removed",
-        "part",
-        "repaired",
-        "term",
-    }
-    for seed in SEEDS:
-        seen = run_seed(seed)
-        missing = {what for what in missing if f"{what} " not in seen}
-        if not missing:
-            break
-    assert not missing
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_cluster_loses_nothing_and_heals(seed: int) -> None:
+    """Random faults and operations violate no invariant, and full redundancy returns."""
+    run_seed(seed)
+
+
+@pytest.mark.parametrize("scenario", SCENARIOS)
+def test_a_cluster_passes_a_directed_scenario(scenario: str) -> None:
+    """The scenario violates no invariant, and full redundancy returns."""
+    run_seed(0, scenario)
 
 
 def test_the_same_seed_takes_the_same_steps() -> None:
-    """So a failure can be looked at again."""
-    assert run_seed(0) == run_seed(0)
+    """A failure can therefore be replayed."""
+    assert run_seed(1) == run_seed(1)
 
 
-@pytest.mark.parametrize("bug", PLANTED_BUGS)
-def test_a_planted_bug_is_found_for_what_it_is(bug: str) -> None:
-    """By some seed: the simulation would notice if this was so."""
-    planted, finding = PLANTED_BUGS[bug]
+def test_the_plans_of_300_seeds_cover_all_sizes_and_faults() -> None:
+    """Every cluster size occurs with zones, and every size class with every kind of fault."""
+    plans = [Plan.of(seed) for seed in range(300)]
 
-    def finds(seed: int) -> bool:
+    assert {plan.node_count for plan in plans if plan.zone_count} == set(range(3, 14))
+    assert {(size_of(plan.node_count), fault) for plan in plans for fault in plan.faults} == {
+        (size_of(node_count), fault) for node_count in range(3, 14) for fault in FAULTS
+    }
+
+
+def test_several_runs_print_a_total_for_each_situation(capsys: pytest.CaptureFixture[str]) -> None:
+    """Situations that no run reached are listed too, so that blind spots are visible."""
+    assert main(["--scenario", "dead-first-device", "0..2"]) == 0
+
+    printed = capsys.readouterr().out
+    assert f"2  {Situation.DEVICE_LOST}\n" in printed
+    assert f"0  {Situation.NODE_LEFT} (never)\n" in printed
+
+
+@pytest.mark.parametrize("name", PLANTED_BUGS)
+def test_a_planted_bug_is_found_by_the_expected_check(name: str) -> None:
+    """One of several seeds finds the bug, so the test survives a change of the schedule."""
+    bug = PLANTED_BUGS[name]
+    other_failures = []
+
+    for seed in SEEDS_FOR_BUGS:
         try:
-            run_seed(seed, planted)
-        except ClusterFailedError as error:
-            return isinstance(error.error, finding)
-        return False
+            run_seed(seed, bug.scenario, bug=bug.planted)
+        except ClusterFailedError as failure:
+            if isinstance(failure.error, bug.finding):
+                return
+            other_failures.append(repr(failure.error))
 
-    assert any(finds(seed) for seed in (FOUND_SOON.get(bug, 0), *SEEDS_FOR_BUGS))
+    pytest.fail(f"no seed failed with {bug.finding}. Other failures: {other_failures}")

@@ -1,0 +1,103 @@
+"""The parameters of a run, which a seed decides before anything starts."""
+
+from __future__ import annotations
+
+import random
+import string
+from dataclasses import dataclass
+from typing import Final
+
+from rucket.cluster.erasure import Profile
+from rucket.cluster.placement import COPY_COUNT, Rule
+from rucket.cluster.replicated_blobs import FRAGMENTS
+
+NAMES: Final = tuple(string.ascii_lowercase[:13])
+FAULTS: Final = (
+    "isolate_node",
+    "block_one_way",
+    "block_blob_port",
+    "pause_process",
+    "step_clock",
+    "fill_disk",
+    "lose_disk",
+    "lose_device",
+    "lose_zone",
+    "duplicate_fragments",
+)
+"""The names of the methods of `RandomFaults` that inject a fault."""
+
+NO_CRASHES_S: Final = 1000.0
+_NODE_COUNTS = (3, 3, 3, 3, 4, 4, 4, 4, 5, 5, 5, 6, 6, 6, 6, 7, 7, 8, 9, 10, 11, 12, 13)
+_LARGE_NODE_COUNT = 8
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """The defaults describe a cluster without faults that erasure-codes every object it can.
+
+    Attributes:
+        node_count: the number of nodes at the start.
+        zone_count: nodes are assigned to this many zones in turn. With 0 they have no location.
+        faults_s: how long faults are injected.
+        faults: a subset of `FAULTS`. Runs with few kinds of faults get further with each kind.
+        crash_pause_s_max: the longest time between two crashes of a node.
+        join_count: the number of nodes that join at once.
+        new_placement: the rule and the replica count that a rolling restart switches to.
+        lasting_fault: "dead", "stuck" or "full": the state in which one node stays at the end.
+        reader_lease_s: how long garbage collection may wait for an unresponsive reader.
+    """
+
+    node_count: int
+    zone_count: int = 0
+    rule: Rule = Rule.REPLICATED
+    client_count: int = 0
+    request_count: int = 0
+    inline_size_bytes_max: int = 0
+    packed_size_bytes_max: int = 0
+    fragments: Profile = FRAGMENTS
+    fragments_from_bytes: int = 1
+    has_short_journals: bool = False
+    faults_s: float = 0.0
+    faults: tuple[str, ...] = ()
+    crash_pause_s_max: float = NO_CRASHES_S
+    join_count: int = 0
+    shrinks: bool = False
+    new_placement: tuple[Rule, int] | None = None
+    pauses_rebalancing: bool = False
+    lasting_fault: str = ""
+    reader_lease_s: float = 10.0
+
+    @classmethod
+    def of(cls, seed: int) -> Plan:
+        """The plan of a seed. Large clusters get short runs, because each node costs CPU time."""
+        source = random.Random(f"{seed}/cluster")
+        node_count = source.choice(_NODE_COUNTS)
+        is_large = node_count >= _LARGE_NODE_COUNT
+        zone_count = source.choice((0, 2, 3, 3, 3, 4) if node_count > 4 else (0, 0, 3))
+        rule = Rule.ZONE_AWARE if zone_count and source.random() < 0.6 else Rule.REPLICATED
+        new_placement = None
+        if zone_count and source.random() < (0.9 if rule is Rule.REPLICATED else 0.15):
+            other = Rule.ZONE_AWARE if rule is Rule.REPLICATED else Rule.REPLICATED
+            new_placement = other, COPY_COUNT
+        elif source.random() < 0.1:
+            new_placement = rule, COPY_COUNT - 1
+        return cls(
+            node_count=node_count,
+            zone_count=zone_count,
+            rule=rule,
+            client_count=source.randint(1, 2 if is_large else 3),
+            request_count=source.randint(15, 30 if is_large else 70),
+            inline_size_bytes_max=source.choice((0, 300, 2048)),
+            packed_size_bytes_max=source.choice((0, 16 * 1024)),
+            fragments_from_bytes=source.choice((1, 1, 3000, 3000, 1024 * 1024)),
+            has_short_journals=source.random() < 0.5,
+            faults_s=source.uniform(5.0, 9.0 if is_large else 18.0),
+            faults=tuple(source.sample(FAULTS, source.randint(2, 6))),
+            crash_pause_s_max=source.choice((0.7, 2.0, 5.0, NO_CRASHES_S)) * node_count,
+            join_count=min(source.choice((0, 0, 0, 1, 2, 3)), len(NAMES) - node_count),
+            shrinks=source.random() < 0.35,
+            new_placement=new_placement,
+            pauses_rebalancing=source.random() < 0.3,
+            lasting_fault=source.choice(("", "dead", "dead", "stuck", "full") + ("",) * is_large),
+            fragments=source.choice((FRAGMENTS, FRAGMENTS, Profile(4, 2), Profile(2, 2))),
+        )

@@ -49,8 +49,8 @@ def shown(gateway: Gateway) -> dict[str, Any]:
             bucket = BUCKET.decode(value)
             state = bucket_state(snapshot, bucket.name)
             assert state is not None, "it was listed"
-            assert state.bucket is not None, "likewise"
-            alone = msgspec.structs.replace(state.bucket, bucket_id=0)
+            documents = dict(sorted(bucket.configurations.items()))
+            alone = msgspec.structs.replace(bucket, bucket_id=0, configurations=documents)
             found[f"bucket {bucket.name}"] = msgspec.structs.replace(state, bucket=alone)
             prefix = bucket_prefix(bucket.bucket_id)
             for table in (Table.OBJECTS, Table.OBJECT_VERSIONS):

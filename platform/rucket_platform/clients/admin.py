@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
-from urllib.parse import quote
+from urllib.parse import quote, urlencode
 
 import httpx
 from botocore.auth import S3SigV4Auth
@@ -13,14 +13,16 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 from rucket_platform.clients.authority import trust
-from rucket_platform.errors import AdminApiError, ServerUnreachable
+from rucket_platform.errors import AdminApiError, ServerUnreachable, WaitTimeout
+from rucket_platform.wait import wait_until
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
     from rucket_platform.clients.connection import Connection
 
 _TIMEOUT_S = 30.0
+_FAILURE_DETECTION_S = 15.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +47,33 @@ class MemberRecord:
     name: str
     role: str
     behind_entries: int
+
+
+@dataclass(frozen=True, slots=True)
+class BlobHolder:
+    """A node that holds a fragment or replica of a blob, or should hold one.
+
+    Attributes:
+        state: `present`, `missing`, `unreachable` or `surplus`.
+        fragment: The fragment number, or None for a replica.
+    """
+
+    node: str
+    state: str
+    fragment: int | None
+
+
+@dataclass(frozen=True, slots=True)
+class BlobLocation:
+    """Where a blob is stored.
+
+    Attributes:
+        layout: The data and parity fragment counts, such as `4+2`, or `copies` for replicas.
+    """
+
+    blob_id: str
+    layout: str
+    holders: tuple[BlobHolder, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,12 +181,32 @@ class AdminClient:
             raise AdminApiError(httpx.codes.OK, "UnexpectedAnswer", str(body)[:200]) from error
 
     def remove_node(self, name: str, *, is_lost: bool) -> None:
-        """Have a node leave the region, or be gone at once; one that is gone already is fine."""
+        """Drain a node, or drop it at once if it is lost. A node that is already gone is ignored.
+
+        The server refuses to drop a reachable node that is not safe to destroy. A node that has
+        just died still counts as reachable, so that refusal is retried for a short time.
+
+        Raises:
+            AdminApiError: The server refuses the removal. The message gives its reasons.
+        """
+        path = f"/_cluster/nodes/{name}?force={str(is_lost).lower()}"
+        refusals: list[AdminApiError] = []
+
+        def is_removed() -> bool:
+            try:
+                self._request("DELETE", path, base="")
+            except AdminApiError as error:
+                if is_lost and error.code == "RegionNeedsNode":
+                    refusals[:] = [error]
+                    return False
+                if error.status != httpx.codes.NOT_FOUND:
+                    raise
+            return True
+
         try:
-            self._request("DELETE", f"/_cluster/nodes/{name}?force={str(is_lost).lower()}", base="")
-        except AdminApiError as error:
-            if error.status != httpx.codes.NOT_FOUND:
-                raise
+            wait_until(is_removed, timeout_s=_FAILURE_DETECTION_S, what=f"the removal of {name}")
+        except WaitTimeout:
+            raise refusals[0] from None
 
     def add_node(self, name: str, address: str) -> None:
         """Have a node belong to the region, again or for the first time."""
@@ -182,11 +231,36 @@ class AdminClient:
         """Tell whether a node has everything that it should have, so that another may be lost."""
         body = self._request("GET", "/_cluster/nodes", base="")
         for node in body["nodes"]:
-            if node["name"] == name and node["work"] is not None:
+            if node["name"] == name and node["work"] is not None and not node.get("is_counting"):
                 missing_blobs, _, _, unseen_records = node["work"]
                 is_behind = node["behind_entries"] or missing_blobs or unseen_records
                 return node["role"] in {"leader", "follower"} and not is_behind
         return False
+
+    def agreed_placement(self) -> str:
+        """The placement that all nodes follow, or an empty string until they have agreed."""
+        return str(self._request("GET", "/_cluster/nodes", base="")["placement"]["agreed"] or "")
+
+    def reasons_not_to_stop(self, names: Sequence[str]) -> tuple[str, ...]:
+        """Run the `ok-to-stop` check. The result is empty if the nodes can be stopped together."""
+        query = urlencode({"nodes": ",".join(names)})
+        body = self._request("GET", f"/_cluster/ok-to-stop?{query}", base="")
+        return () if body["is_safe"] else tuple(body["reasons"]) or ("No reason was given.",)
+
+    def locate(self, bucket: str, key: str) -> tuple[BlobLocation, ...]:
+        """The blobs of an object. An object that is stored with its metadata has none."""
+        query = urlencode({"bucket": bucket, "key": key}, quote_via=quote)
+        return tuple(
+            BlobLocation(
+                blob["blob_id"],
+                blob["kept_as"],
+                tuple(
+                    BlobHolder(holder["node"], holder["state"], holder["fragment"])
+                    for holder in blob["holders"]
+                ),
+            )
+            for blob in self._request("GET", f"/_cluster/objects?{query}", base="")["blobs"]
+        )
 
     def is_upgrade_finished(self) -> bool:
         """Tell whether the region's release writes its own formats; earlier ones don't say."""

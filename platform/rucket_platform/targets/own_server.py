@@ -8,7 +8,7 @@ import sys
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -128,6 +128,12 @@ class OwnServer:
             metrics=(f"http://{_HOST}:{self.plan.settings.metrics_port}/metrics",),
             pids=(pid,),
         )
+
+    def change_settings(self, section: str, values: Mapping[str, SettingValue]) -> None:
+        """Change keys of one section. The next `start` applies them, by a restart if necessary."""
+        settings = self.plan.settings
+        sections = {**settings.sections, section: {**settings.sections.get(section, {}), **values}}
+        self.plan = replace(self.plan, settings=replace(settings, sections=sections))
 
     def stop(self) -> None:
         """End its processes; its data stays."""

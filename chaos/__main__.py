@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from chaos.cluster_stage import MEMBER_COUNTS, own_cluster_stage
+from chaos.cluster_stage import MEMBER_COUNTS, changing_cluster_stage, own_cluster_stage
 from chaos.deployment_stage import own_deployment_stage
 from chaos.errors import ChaosError
 from chaos.execution import Judged, play
@@ -61,10 +61,12 @@ def _list(_: argparse.Namespace) -> int:
 def _run(options: argparse.Namespace) -> int:
     progress = Progress(Console(stderr=True))
     chosen = _chosen(options.scenarios)
+    if options.short:
+        chosen = [_shortened(scenario) for scenario in chosen]
     check_folder(options.report)
     target = _foreign_target(options, progress)
     deployed = _deployed_stage(target, options, chosen, progress)
-    breaks_networks = not all(scenario.breaks_stack for scenario in chosen)
+    breaks_networks = not all(scenario.breaks_stack or scenario.rebalance for scenario in chosen)
     toxiproxy = ensure_toxiproxy(progress) if breaks_networks else Path()
     seeds = options.seed or _seeds(str(random.SystemRandom().getrandbits(32)))
     started = datetime.now(UTC).isoformat(timespec="seconds")
@@ -104,6 +106,13 @@ def _drawn(scenario: Scenario, seed: int, member_count: int) -> Scenario:
     if scenario.draw is None:
         return scenario
     return scenario.draw(scenario, seed, member_count, can_meet)
+
+
+def _shortened(scenario: Scenario) -> Scenario:
+    """The short form of the scenario, if it has one."""
+    if scenario.rebalance is None:
+        return scenario
+    return replace(scenario, rebalance=scenario.rebalance.shortened())
 
 
 def _chosen(names: Sequence[str]) -> list[Scenario]:
@@ -182,7 +191,7 @@ def _judged(
     )
     if unmet:
         return Judged(scenario, seed, skipped=f"needs {'; '.join(unmet)}")
-    usually = f"{scenario.duration_s + 8:.0f} s"
+    usually = "1 to 4 min" if scenario.rebalance else f"{scenario.duration_s + 8:.0f} s"
     if scenario.draw is not None:
         for line in (f"{scenario.name}: the plan of seed {seed}", *plan_lines(scenario)):
             progress.say(line)
@@ -190,6 +199,8 @@ def _judged(
         stack.enter_context(progress.step(scenario.name, usually=usually))
         if Need.DEPLOYMENT in scenario.needs:
             stage = stack.enter_context(own_deployment_stage(scenario, toxiproxy))
+        elif scenario.rebalance is not None:
+            stage = stack.enter_context(changing_cluster_stage(scenario, scenario.rebalance))
         elif Need.CLUSTER in scenario.needs:
             count = max(options.members, scenario.member_count_min)
             stage = stack.enter_context(own_cluster_stage(scenario, toxiproxy, count))
@@ -251,6 +262,11 @@ def _parser() -> argparse.ArgumentParser:
         choices=MEMBER_COUNTS,
         default=MEMBER_COUNTS[0],
         help="nodes of the cluster, in scenarios that break one (%(default)s)",
+    )
+    run.add_argument(
+        "--short",
+        action="store_true",
+        help="run the cluster-* scenarios with few objects, and skip the wait for their cleanup",
     )
     run.add_argument(
         "--seed",

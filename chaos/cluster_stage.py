@@ -5,10 +5,12 @@ from __future__ import annotations
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
 
+from chaos.changing_cluster import ChangingCluster
 from chaos.group import Group, Links
 from chaos.server_stage import surroundings
 from chaos.stage import Stage
 from rucket_platform.faults.toxiproxy import run_toxiproxy
+from rucket_platform.settings_file.cluster_section import CLUSTER
 from rucket_platform.substrates.ports import find_free
 from rucket_platform.targets.own_cluster import joint_target, own_cluster
 
@@ -16,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from chaos.scenario import Scenario
+    from chaos.scenario import Rebalance, Scenario
     from rucket_platform.faults.toxiproxy import Proxy
 
 MEMBER_COUNTS = (3, 5)
@@ -56,3 +58,18 @@ def own_cluster_stage(scenario: Scenario, toxiproxy: Path, member_count: int) ->
             )
         ]
         yield Stage(joint_target(targets), tuple(entrances), _group=Group(members, Links(ways)))
+
+
+@contextmanager
+def changing_cluster_stage(scenario: Scenario, rebalance: Rebalance) -> Iterator[Stage]:
+    """A fresh cluster for one scenario. It has no proxies, because no link is broken."""
+    with ExitStack() as stack:
+        count = rebalance.node_count + rebalance.joining_count
+        places = [stack.enter_context(surroundings(scenario)).place for _ in range(count)]
+        servers = stack.enter_context(own_cluster(places, scenario.settings)).servers
+        if zones := rebalance.zones:
+            for number, server in enumerate(servers):
+                server.change_settings(CLUSTER, {"location": f"zone={zones[number % len(zones)]}"})
+        cluster = ChangingCluster(servers, rebalance.node_count)
+        cluster.await_healthy()
+        yield Stage(joint_target(cluster.targets), (), _cluster=cluster)

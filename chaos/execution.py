@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import secrets
 import time
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
@@ -15,10 +15,12 @@ from chaos.copies import await_spare_copies
 from chaos.errors import ChaosError
 from chaos.group import member_name
 from chaos.overlapping import carry_out_overlapping
+from chaos.redundancy_verdicts import judge_redundancy
 from chaos.replicas import await_bucket, await_sameness, count_differences, versions_of
 from chaos.scenario import Event, Need
 from chaos.verdicts import Verdict, judge
-from chaos.workload import Clients, connect
+from chaos.watched_objects import WatchedObjects
+from chaos.workload import Clients, connect, keys_of
 from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.errors import PlatformError, WaitTimeout
 from rucket_platform.targets.leftovers import remove_bucket
@@ -115,10 +117,16 @@ def _judged(
 ) -> Judged:
     connection = stage.target.connection()
     clients = Clients(connection, stage.entrances, bucket, scenario.load, seed)
+    watched = None
+    if scenario.rebalance is not None:
+        watched = WatchedObjects(stage.cluster, bucket, scenario.rebalance)
+        watched.write()
 
     def look_before_mending(fault: Fault) -> None:
         notes = clients.notes
-        if Need.FRONT in scenario.needs and notes.lost is None:
+        if watched is not None:
+            watched.await_moves()
+        elif Need.FRONT in scenario.needs and notes.lost is None:
             (region,) = stage.group.chosen(fault.name)
             acknowledged = list(notes.versions.writes)
             arrived = versions_of(directs[next(stage.group.others(region))], bucket)
@@ -129,8 +137,11 @@ def _judged(
         elif Need.DEPLOYMENT in scenario.needs and Need.FRONT not in scenario.needs:
             notes.apart_count = count_differences(directs, bucket)
 
-    clients.start()
-    try:
+    with ExitStack() as running:
+        clients.start()
+        running.callback(clients.stop)
+        if watched is not None:
+            running.enter_context(watched.sampling())
         if scenario.draw is not None:
             events = carry_out_overlapping(scenario.faults, stage, clients)
         else:
@@ -145,8 +156,6 @@ def _judged(
         calm_s = scenario.duration_s - max(planned.end_s for planned in scenario.faults)
         _sleep_until(clients, max(event.end_s for event in events) + calm_s)
         stage.check()
-    finally:
-        clients.stop()
     clients.check()
 
     def answers() -> bool:
@@ -162,21 +171,33 @@ def _judged(
     if Need.DEPLOYMENT in scenario.needs:
         clients.notes.sameness = await_sameness(directs, bucket, scenario.hypothesis.same_s_max)
         load = replace(load, keeps_versions=False)  # all have been read by now
+    if watched is not None:  # Nodes may have joined.
+        directs = [connect(connection, target.endpoint) for target in stage.cluster.targets]
     for direct in directs:
         clients.read_all(direct, bucket, load)
-    if Need.CLUSTER in scenario.needs:
+    redundancy: tuple[Verdict, ...] = ()
+    if watched is not None:
+        watched.check_at_end(keys_of(load))
+        redundancy = judge_redundancy(watched.seen, stage.cluster.problems)
+    elif Need.CLUSTER in scenario.needs:
         clients.notes.spare_copies = await_spare_copies(
             stage.group, directs, bucket, clients.notes.shown
         )
-    verdicts = judge(scenario, clients.notes, events)
-    logs = {}
-    if Need.CLUSTER in scenario.needs and not all(verdict.kept for verdict in verdicts):
-        logs = {member_name(n): member.log for n, member in enumerate(stage.group.members)}
+    verdicts = (*judge(scenario, clients.notes, events), *redundancy)
+    logs = {} if all(verdict.kept for verdict in verdicts) else _node_logs(scenario, stage)
     attempts = tuple(clients.notes.attempts)
     busy_share = os.getloadavg()[0] / (os.cpu_count() or 1)
     return Judged(
         scenario, seed, verdicts, tuple(events), attempts, logs=logs, busy_share=busy_share
     )
+
+
+def _node_logs(scenario: Scenario, stage: Stage) -> dict[str, bytes]:
+    if scenario.rebalance is not None:
+        return stage.cluster.logs()
+    if Need.CLUSTER in scenario.needs:
+        return {member_name(n): member.log for n, member in enumerate(stage.group.members)}
+    return {}
 
 
 def _refusal_of_versions(client: S3Client, bucket: str) -> str:

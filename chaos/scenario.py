@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import TYPE_CHECKING, Protocol
 
@@ -38,7 +38,7 @@ class Fault(Protocol):
         """In a few words, for the timeline."""
 
     def begin(self, stage: Stage) -> None:
-        """Let it go wrong. Returns soon; what goes on lasts until `end`."""
+        """Let it go wrong. Returns once it is in effect, which lasts until `end`."""
 
     def end(self, stage: Stage) -> None:
         """Put it right. The server may still have to recover by itself."""
@@ -143,6 +143,30 @@ class Hypothesis:
 
 
 @dataclass(frozen=True, slots=True)
+class Rebalance:
+    """The cluster and the objects of a scenario in which data moves between nodes.
+
+    Attributes:
+        node_count: The number of nodes at the start.
+        joining_count: The number of nodes that join later.
+        zones: The nodes are assigned to these zones in turn.
+        object_count: The number of large objects that are written before the load starts.
+        awaits_cleanup: Whether the load and the sampling continue until the nodes have deleted
+            their surplus fragments and replicas, which they delay by half a minute or more.
+    """
+
+    node_count: int
+    joining_count: int = 0
+    zones: tuple[str, ...] = ()
+    object_count: int = 200
+    awaits_cleanup: bool = True
+
+    def shortened(self) -> Rebalance:
+        """The short form, which has few objects and ends as soon as they are complete."""
+        return replace(self, object_count=24, awaits_cleanup=False)
+
+
+@dataclass(frozen=True, slots=True)
 class Scenario:
     """A schedule of faults under load, and what has to hold.
 
@@ -153,6 +177,7 @@ class Scenario:
         member_count_min: Of a cluster that is to lose members and go on.
         draw: Gives it the faults of a seed, for so many members, of those that this machine can
             do; for one that isn't the same each time.
+        rebalance: Set if the scenario changes the cluster and watches the redundancy of objects.
     """
 
     name: str
@@ -165,6 +190,7 @@ class Scenario:
     settings: Mapping[str, Mapping[str, SettingValue]] = field(default_factory=dict)
     member_count_min: int = 3
     draw: Callable[[Scenario, int, int, Callable[[Need], bool]], Scenario] | None = None
+    rebalance: Rebalance | None = None
 
     @property
     def breaks_stack(self) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from chaos.cluster_changes import Grow, SwitchPlacement
 from chaos.faults import (
     ClockJump,
     DamageLog,
@@ -23,7 +24,7 @@ from chaos.group_faults import At, CutOff, Far, Remove, Split, Way
 from chaos.host_faults import BreakHost
 from chaos.pod_faults import BreakPod
 from chaos.random_plan import draw_plan
-from chaos.scenario import Hypothesis, Load, Need, Planned, Scenario
+from chaos.scenario import Hypothesis, Load, Need, Planned, Rebalance, Scenario
 from rucket_platform.faults.hosts import HostFault
 from rucket_platform.faults.pods import PodFault
 from rucket_platform.faults.processes import Role
@@ -464,6 +465,38 @@ _CLUSTER = (
     ),
 )
 
+_LARGE_BODIES = Load(sizes_bytes=(9_000, 100_000, 1024 * 1024, 1_500_000))
+_SIX_ON_ONE_MACHINE = {"server": {"workers": 1}, "cluster": {"repair_fill_max": 1}}
+_REBALANCES = replace(_GOES_ON, calm_success_share_min=0.95)
+"""The calm periods last a few seconds, so one request can be more than 1 % of them."""
+
+_REBALANCING = (
+    Scenario(
+        "cluster-placement-change",
+        "Six nodes in three zones switch to zone-aware placement by a rolling restart. No object "
+        "loses a fragment or replica at any time.",
+        (Planned(SwitchPlacement("zone-aware"), 3, 0),),
+        duration_s=8,
+        needs=_MEMBERS,
+        load=_LARGE_BODIES,
+        settings=_SIX_ON_ONE_MACHINE,
+        hypothesis=_REBALANCES,
+        rebalance=Rebalance(node_count=6, zones=("a", "b", "c")),
+    ),
+    Scenario(
+        "cluster-growth",
+        "A cluster grows from four nodes to six at once. No object loses a fragment or replica at "
+        "any time.",
+        (Planned(Grow(), 3, 0),),
+        duration_s=8,
+        needs=_MEMBERS,
+        load=_LARGE_BODIES,
+        settings=_SIX_ON_ONE_MACHINE,
+        hypothesis=replace(_REBALANCES, fault_success_share_min=0.9),
+        rebalance=Rebalance(node_count=4, joining_count=2),
+    ),
+)
+
 _DEPLOYMENT = (
     Scenario(
         "regions-far",
@@ -613,6 +646,7 @@ SCENARIOS: tuple[Scenario, ...] = (
     *_MACHINE,
     *_VERSIONS,
     *_CLUSTER,
+    *_REBALANCING,
     *_DEPLOYMENT,
     *_HOSTS,
     *_PODS,

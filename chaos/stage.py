@@ -11,6 +11,7 @@ from rucket_platform.targets.own_server import OwnServer
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from chaos.changing_cluster import ChangingCluster
     from chaos.group import Group
     from rucket_platform.faults.disks import FullDisk, SmallDisk
     from rucket_platform.faults.hosts import BreakableHost
@@ -59,6 +60,7 @@ class Stage:
     broken_host: tuple[BreakableHost, str] | None = None
     pods: tuple[BreakablePod, ...] = ()
     broken_pod: ExitStack = field(default_factory=ExitStack)
+    _cluster: ChangingCluster | None = None
 
     @property
     def entrances(self) -> tuple[str, ...]:
@@ -96,6 +98,12 @@ class Stage:
         """The members, or the regions, that the target is made of."""
         assert self._group is not None, "the scenario doesn't say that it needs one"
         return self._group
+
+    @property
+    def cluster(self) -> ChangingCluster:
+        """The cluster of a scenario that reconfigures or adds nodes."""
+        assert self._cluster is not None, "the scenario has no `rebalance`"
+        return self._cluster
 
     @property
     def log(self) -> bytes:

@@ -88,7 +88,8 @@ def judge(scenario: Scenario, notes: Notes, events: Sequence[Event]) -> tuple[Ve
     )
 
 
-def _verdict(promise: str, problems: Sequence[str], seen: str) -> Verdict:
+def verdict_of(promise: str, problems: Sequence[str], seen: str) -> Verdict:
+    """A verdict that is kept if there are no problems, and that lists the first few."""
     told = tuple(problems[:_PROBLEMS_TOLD])
     if len(problems) > _PROBLEMS_TOLD:
         told += (f"… and {len(problems) - _PROBLEMS_TOLD} more",)
@@ -127,12 +128,12 @@ def _durability(histories: Mapping[str, Sequence[Operation]], apart_s: float = 0
                 f"{key} shows {last.values[0]} at the end; "
                 f"acknowledged last: {sorted(map(str, admissible))}"
             )
-    return _verdict("durability", problems, f"{acknowledged} acknowledged changes")
+    return verdict_of("durability", problems, f"{acknowledged} acknowledged changes")
 
 
 def _atomicity(notes: Notes) -> Verdict:
     reads = sum(operation.kind is Kind.READ for operation in notes.history.operations)
-    return _verdict("atomicity", notes.torn, f"{reads} reads, every byte compared")
+    return verdict_of("atomicity", notes.torn, f"{reads} reads, every byte compared")
 
 
 def _linearizability(histories: Mapping[str, Sequence[Operation]]) -> Verdict:
@@ -149,7 +150,7 @@ def _linearizability(histories: Mapping[str, Sequence[Operation]]) -> Verdict:
             problems.append(f"{key} can't be decided: {error}")
     count = sum(len(history) for history in histories.values())
     seen = f"{count} operations on {len(histories)} keys"
-    return replace(_verdict("linearizability", problems, seen), evidence=tuple(evidence))
+    return replace(verdict_of("linearizability", problems, seen), evidence=tuple(evidence))
 
 
 def _around(unexplained: Operation, ordered: Sequence[Operation]) -> Iterator[str]:
@@ -162,7 +163,7 @@ def _around(unexplained: Operation, ordered: Sequence[Operation]) -> Iterator[st
 
 def _listings(notes: Notes, histories: Mapping[str, Sequence[Operation]]) -> Verdict:
     problems = listing_problems(notes.listings, histories)
-    return _verdict("listings", problems, f"{len(notes.listings)} listings")
+    return verdict_of("listings", problems, f"{len(notes.listings)} listings")
 
 
 def _monotone_versions(notes: Notes) -> Verdict:
@@ -183,7 +184,7 @@ def _monotone_versions(notes: Notes) -> Verdict:
                     f"{key}: a read at {started_s:.3f} s shows a version of "
                     f"{newest_s - modified_s:.0f} s before one that was read earlier"
                 )
-    return _verdict("monotone versions", problems, f"{count} reads by Last-Modified")
+    return verdict_of("monotone versions", problems, f"{count} reads by Last-Modified")
 
 
 def _kept_versions(notes: Notes) -> Verdict:
@@ -191,7 +192,7 @@ def _kept_versions(notes: Notes) -> Verdict:
     versions = notes.versions
     listed = sum(len(ids) for ids in versions.listed.values())
     seen = f"{len(versions.writes)} written, {len(versions.reads)} read, {listed} listed at the end"
-    return _verdict("kept versions", version_problems(versions), seen)
+    return verdict_of("kept versions", version_problems(versions), seen)
 
 
 def _sameness(notes: Notes) -> Verdict:
@@ -203,13 +204,15 @@ def _sameness(notes: Notes) -> Verdict:
         if len(set(seen.values())) > 1:
             said = ", ".join(f"{value} at {node}" for node, value in seen.items())
             problems.append(f"{key} is {said}")
-    return _verdict("same on all nodes", problems, f"{len(keys)} keys on {len(notes.shown)} nodes")
+    return verdict_of(
+        "same on all nodes", problems, f"{len(keys)} keys on {len(notes.shown)} nodes"
+    )
 
 
 def _spare_copies(found: SpareCopies) -> Verdict:
     """Enough nodes have everything: any two may be lost next."""
     problems = [found.lacking] if found.lacking else []
-    return _verdict("spare copies", problems, f"within {found.after_s:.0f} s")
+    return verdict_of("spare copies", problems, f"within {found.after_s:.0f} s")
 
 
 def _soundness(notes: Notes) -> Verdict:
@@ -219,7 +222,7 @@ def _soundness(notes: Notes) -> Verdict:
         for attempt in notes.attempts
         if attempt.error == _OWN_FAILURE
     ]
-    return _verdict("soundness", problems, f"{len(notes.attempts)} requests")
+    return verdict_of("soundness", problems, f"{len(notes.attempts)} requests")
 
 
 def _same_everywhere(scenario: Scenario, sameness: Sameness, apart_count: int) -> Verdict:
@@ -232,7 +235,7 @@ def _same_everywhere(scenario: Scenario, sameness: Sameness, apart_count: int) -
         f"{sameness.thing_count} entries of listings, within {sameness.after_s:.1f} s; "
         f"{apart_count} differed under fault"
     )
-    return _verdict("same in all regions", problems, seen)
+    return verdict_of("same in all regions", problems, seen)
 
 
 def _kept_everywhere(notes: Notes) -> Verdict:
@@ -245,7 +248,7 @@ def _kept_everywhere(notes: Notes) -> Verdict:
         for write in notes.versions.writes
         if found.get((write.key, write.version_id)) != write.write_id
     ]
-    return _verdict("kept versions", problems, f"{len(notes.versions.writes)} written")
+    return verdict_of("kept versions", problems, f"{len(notes.versions.writes)} written")
 
 
 def _loss(scenario: Scenario, notes: Notes, events: Sequence[Event]) -> Verdict:
@@ -271,7 +274,7 @@ def _loss(scenario: Scenario, notes: Notes, events: Sequence[Event]) -> Verdict:
         f"RPO {max(loss_s, 0):.2f} s, RTO {takeover_s:.2f} s; "
         f"acknowledged, and nowhere else: {len(notes.lost)} writes"
     )
-    return _verdict("a lost region", problems, seen)
+    return verdict_of("a lost region", problems, seen)
 
 
 def _availability(scenario: Scenario, notes: Notes, healed_s: float) -> Verdict:
@@ -300,7 +303,7 @@ def _availability(scenario: Scenario, notes: Notes, healed_s: float) -> Verdict:
         )
     # Where nothing is answered, clients may still wait for what they asked before.
     under_fault = "nothing asked" if math.isnan(fault_share) else f"{fault_share:.1%}"
-    return _verdict("availability", problems, f"calm {calm_share:.1%}, under fault {under_fault}")
+    return verdict_of("availability", problems, f"calm {calm_share:.1%}, under fault {under_fault}")
 
 
 def _reads(scenario: Scenario, notes: Notes, events: Sequence[Event]) -> Verdict:
@@ -327,7 +330,7 @@ def _reads(scenario: Scenario, notes: Notes, events: Sequence[Event]) -> Verdict
             f"{succeeded} of {len(reads)} reads under fault succeeded; "
             f"{hypothesis.fault_read_share_min:.0%} wanted"
         )
-    return _verdict("reads under fault", problems, f"{succeeded} of {len(reads)}")
+    return verdict_of("reads under fault", problems, f"{succeeded} of {len(reads)}")
 
 
 def _recovery(scenario: Scenario, notes: Notes, events: Sequence[Event]) -> Verdict:
@@ -347,7 +350,7 @@ def _recovery(scenario: Scenario, notes: Notes, events: Sequence[Event]) -> Verd
         problems.append("requests failed to the end")
     elif slowest_s > limit_s:
         problems.append(f"requests still failed {slowest_s:.1f} s after; {limit_s:.0f} s allowed")
-    return _verdict(
+    return verdict_of(
         "recovery", problems, "never" if slowest_s == math.inf else f"{slowest_s:.1f} s"
     )
 
@@ -390,7 +393,7 @@ def _work(
             f"an operation met {overlap:.2f} others on its key; {hypothesis.overlap_min:.2f} wanted"
         )
     seen = f"{succeeded} succeeded, each met {overlap:.2f} others on its key"
-    return _verdict("enough work", problems, seen)
+    return verdict_of("enough work", problems, seen)
 
 
 def _mean_overlap(histories: Mapping[str, Sequence[Operation]]) -> float:

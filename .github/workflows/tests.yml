@@ -46,7 +46,7 @@ jobs:
             command: make load ARGS="--concurrency 8 --duration-s 12 --thresholds loadtests/thresholds/short.toml"
             minutes: 15
           - name: chaos
-            command: make chaos SCENARIOS="latency kill-all regions-cut region-random" ARGS="--seed 3"
+            command: make chaos SCENARIOS="latency kill-all regions-cut region-random cluster-growth" ARGS="--seed 3 --short"
             minutes: 20
             report: chaos
           - name: Helm chart

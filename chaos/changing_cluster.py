@@ -1,0 +1,136 @@
+"""A local cluster whose nodes can be reconfigured and added while it runs."""
+
+from __future__ import annotations
+
+from http import HTTPStatus
+from typing import TYPE_CHECKING
+
+from chaos.errors import ChaosError
+from chaos.group import member_name
+from rucket_platform.clients.admin import AdminClient
+from rucket_platform.errors import AdminApiError, ServerUnreachable, WaitTimeout
+from rucket_platform.settings_file.cluster_section import CLUSTER, member_addresses
+from rucket_platform.targets.own_server import OwnServers
+from rucket_platform.wait import wait_until
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from rucket_platform.targets.own_server import OwnServer
+
+_STEP_TIMEOUT_S = 90.0
+
+
+class ChangingCluster:
+    """The running nodes, and those that join later.
+
+    Attributes:
+        targets: The nodes that have been started.
+        problems: The steps of a change that did not work as the manual describes.
+    """
+
+    def __init__(self, servers: Sequence[OwnServer], node_count: int) -> None:
+        self._servers = servers
+        self._addresses = member_addresses(servers[0].plan.settings.sections)
+        self.problems: list[str] = []
+        peers = [f"{name}={self._address(name)}" for name in self._addresses]
+        for server in servers[:node_count]:
+            server.change_settings(CLUSTER, {"peers": peers[:node_count]})
+        self.targets = list(OwnServers(servers[:node_count]).start())
+
+    def admins(self) -> list[AdminClient]:
+        """An admin client for each node that has been started."""
+        return [AdminClient(target.connection()) for target in self.targets]
+
+    def logs(self) -> dict[str, bytes]:
+        """The log of each node that has been started, by name."""
+        return {server.plan.name: server.log for server in self._servers[: len(self.targets)]}
+
+    def await_healthy(self) -> None:
+        """Wait until the nodes have agreed on a placement, and each reaches all others.
+
+        Raises:
+            ChaosError: That took too long.
+        """
+        if not self._await("all nodes to reach each other", self._is_healthy):
+            raise ChaosError(f"The cluster did not form: {self.problems[-1]}")
+
+    def switch_placement(self, placement: str) -> None:
+        """Set `cluster.placement` by a rolling restart. `ok-to-stop` gates each restart."""
+        for number, server in enumerate(self._servers[: len(self.targets)]):
+            if not self._await_ok_to_stop(number):
+                return
+            server.change_settings(CLUSTER, {"placement": placement})
+            self.targets[number] = server.start()
+        self._await(
+            f"all nodes to agree on the placement {placement}",
+            lambda: all(placement in admin.agreed_placement() for admin in self.admins()),
+        )
+
+    def grow(self) -> None:
+        """Add all remaining nodes to the cluster, then start them at the same time."""
+        joining, admin = self._servers[len(self.targets) :], self.admins()[0]
+        for server in joining:
+            name = server.plan.name
+
+            def is_added(name: str = name) -> bool:
+                if name not in admin.node_names():
+                    admin.add_node(name, self._address(name))
+                return True
+
+            if not self._await(f"{name} to be added", is_added):
+                return
+        self.targets += OwnServers(joining).start()
+        self._await("all nodes to reach each other", self._is_healthy)
+
+    def _await_ok_to_stop(self, number: int) -> bool:
+        name = member_name(number)
+        admin = self.admins()[(number + 1) % len(self.targets)]
+
+        def is_ok() -> bool:
+            try:
+                reasons = admin.reasons_not_to_stop([name])
+            except AdminApiError as error:
+                if error.status != HTTPStatus.NOT_FOUND:
+                    raise
+                # The restart still happens, so that the other verdicts can judge an old release.
+                problem = "the server has no /_cluster/ok-to-stop, so restarts were not gated"
+                if problem not in self.problems:
+                    self.problems.append(problem)
+                return self._is_healthy()
+            if reasons:
+                raise ChaosError(" ".join(reasons))
+            return True
+
+        return self._await(f"ok-to-stop to allow stopping {name}", is_ok)
+
+    def _is_healthy(self) -> bool:
+        return all(
+            admin.agreed_placement()
+            and len(health := admin.node_health()) == len(self.targets)
+            and set(health.values()) <= {"healthy", "warning"}
+            for admin in self.admins()
+        )
+
+    def _await(self, what: str, condition: Callable[[], bool]) -> bool:
+        """Whether the condition came true in time. If not, `problems` records the last error."""
+        last_error = ""
+
+        def holds() -> bool:
+            nonlocal last_error
+            try:
+                return condition()
+            except (AdminApiError, ServerUnreachable, ChaosError) as error:
+                last_error = f": {error}"
+                return False
+
+        try:
+            wait_until(holds, timeout_s=_STEP_TIMEOUT_S, what=what)
+        except WaitTimeout as timeout:
+            self.problems.append(f"{timeout}{last_error}")
+            return False
+        return True
+
+    def _address(self, name: str) -> str:
+        host, port = self._addresses[name]
+        return f"{host}:{port}"

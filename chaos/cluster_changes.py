@@ -1,0 +1,42 @@
+"""Planned operations that make a cluster move data. They are scheduled like faults, and stay."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from chaos.stage import Stage
+
+
+@dataclass(frozen=True, slots=True)
+class SwitchPlacement:
+    """A rolling restart that changes `cluster.placement`."""
+
+    placement: str
+
+    @property
+    def name(self) -> str:
+        """The label on the timeline."""
+        return f"rolling restart to {self.placement} placement"
+
+    def begin(self, stage: Stage) -> None:
+        """Restart all nodes. Returns when the new placement is in effect."""
+        stage.cluster.switch_placement(self.placement)
+
+    def end(self, stage: Stage) -> None:
+        """Keep the new placement."""
+
+
+@dataclass(frozen=True, slots=True)
+class Grow:
+    """Several nodes join the cluster at once."""
+
+    name: str = "nodes join"
+
+    def begin(self, stage: Stage) -> None:
+        """Add and start the nodes. Returns when they are ready."""
+        stage.cluster.grow()
+
+    def end(self, stage: Stage) -> None:
+        """Keep the new nodes."""

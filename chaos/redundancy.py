@@ -1,0 +1,102 @@
+"""Tracks the redundancy of objects from the responses of `GET /_cluster/objects`."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Sequence
+
+    from rucket_platform.clients.admin import BlobLocation
+
+_HOLDING = frozenset({"present", "surplus"})
+
+
+def is_erasure_coded(blob: BlobLocation) -> bool:
+    """Whether the blob has a layout such as `4+2`, rather than replicas."""
+    return "+" in blob.layout
+
+
+def is_complete(blob: BlobLocation) -> bool:
+    """Whether every node that should hold a fragment or replica of the blob does."""
+    return bool(blob.holders) and all(holder.state in _HOLDING for holder in blob.holders)
+
+
+def has_surplus(blob: BlobLocation) -> bool:
+    """Whether a node still holds a fragment or replica that belongs elsewhere."""
+    return any(holder.state == "surplus" for holder in blob.holders)
+
+
+def describe(blob: BlobLocation) -> str:
+    """The layout and the holders of a blob, on one line."""
+    holders = ", ".join(
+        f"{holder.node or 'no node'} {holder.state}"
+        + ("" if holder.fragment is None else f" #{holder.fragment}")
+        for holder in blob.holders
+    )
+    return f"{blob.layout}: {holders}"
+
+
+def _held(blob: BlobLocation) -> dict[str, int | None]:
+    return {holder.node: holder.fragment for holder in blob.holders if holder.state in _HOLDING}
+
+
+@dataclass(slots=True)
+class TrackedObject:
+    """The redundancy of one object that has a single blob and is never overwritten.
+
+    Attributes:
+        first: Its location before the cluster changed.
+        last: Its most recent location.
+    """
+
+    first: BlobLocation
+    last: BlobLocation = field(init=False)
+    _last_held: dict[str, int | None] = field(init=False)
+
+    def __post_init__(self) -> None:
+        """Start from the first location."""
+        self.last = self.first
+        self._last_held = _held(self.first)
+
+    @property
+    def target_spare_count(self) -> int:
+        """How many fragments or replicas the object could lose at first, without any surplus."""
+        present = [holder.fragment for holder in self.first.holders if holder.state == "present"]
+        return _spare_count(self.first, present)
+
+    @property
+    def has_moved(self) -> bool:
+        """Whether a node now holds a fragment or replica that it did not hold at first."""
+        return not _held(self.last).items() <= _held(self.first).items()
+
+    def spare_count(self, blob: BlobLocation, down: Collection[str] = ()) -> int:
+        """How many fragments or replicas the object can lose. Negative if it is unreadable.
+
+        A node that does not respond still has its disk, so it counts with what it held last. A new
+        node that has never held anything adds nothing.
+        """
+        return _spare_count(blob, list(self._with_unresponsive(blob, down).values()))
+
+    def record(self, blob: BlobLocation, down: Collection[str] = ()) -> None:
+        """Accept a location as the most recent one."""
+        self._last_held = self._with_unresponsive(blob, down)
+        self.last = blob
+
+    def _with_unresponsive(
+        self, blob: BlobLocation, down: Collection[str]
+    ) -> dict[str, int | None]:
+        if blob.blob_id != self.last.blob_id:  # The object was re-encoded.
+            return _held(blob)
+        unresponsive = {holder.node for holder in blob.holders if holder.state == "unreachable"}
+        unresponsive.update(down)
+        kept = {node: number for node, number in self._last_held.items() if node in unresponsive}
+        return kept | _held(blob)
+
+
+def _spare_count(blob: BlobLocation, numbers: Sequence[int | None]) -> int:
+    if not is_erasure_coded(blob):
+        return len(numbers) - 1
+    # Two nodes with the same fragment contribute only one fragment to a read.
+    return len(set(numbers)) - int(blob.layout.partition("+")[0])

@@ -1,0 +1,75 @@
+"""The verdicts of a scenario in which the cluster moves data."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import TYPE_CHECKING
+
+from chaos.redundancy import has_surplus, is_erasure_coded
+from chaos.verdicts import verdict_of
+from chaos.watched_objects import LARGE_BYTES, SAMPLE_COUNT_MIN
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from chaos.verdicts import Verdict
+    from chaos.watched_objects import Observations
+
+
+def judge_redundancy(seen: Observations, change_problems: Sequence[str]) -> tuple[Verdict, ...]:
+    """One verdict for each promise about the watched objects.
+
+    Args:
+        seen: What was observed of them.
+        change_problems: What went wrong while the cluster was changed.
+    """
+    count = len(seen.objects)
+    incomplete = [f"{key}: {state}" for key, state in seen.incomplete.items()]
+    unreadable = [f"{key}: {why}" for key, why in seen.unreadable.items()]
+    return (
+        _change(seen, change_problems),
+        _erasure_coding(seen),
+        _redundancy_kept(seen),
+        verdict_of(
+            "full redundancy", incomplete, f"{len(incomplete)} objects incomplete at the end"
+        ),
+        verdict_of("read back", unreadable, f"{count - len(unreadable)} of {count} objects"),
+    )
+
+
+def _change(seen: Observations, change_problems: Sequence[str]) -> Verdict:
+    moved_count = sum(tracked.has_moved for tracked in seen.objects.values())
+    problems = [*change_problems, *([] if moved_count else ["no object moved to another node"])]
+    surplus_count = sum(has_surplus(tracked.last) for tracked in seen.objects.values())
+    summary = f"{moved_count} objects moved, {surplus_count} still have a surplus"
+    return verdict_of("cluster change", problems, summary)
+
+
+def _erasure_coding(seen: Observations) -> Verdict:
+    large = {key: one for key, one in seen.objects.items() if seen.sizes_bytes[key] >= LARGE_BYTES}
+    problems = [
+        f"{key} is stored as replicas"
+        for key, tracked in large.items()
+        if not (is_erasure_coded(tracked.first) and is_erasure_coded(tracked.last))
+    ]
+    if not large:
+        problems.append("no object was large enough for erasure coding")
+    layouts = Counter(tracked.last.layout for tracked in large.values())
+    summary = ", ".join(f"{count} objects as {layout}" for layout, count in layouts.items())
+    return verdict_of("erasure coding", problems, summary)
+
+
+def _redundancy_kept(seen: Observations) -> Verdict:
+    problems = [
+        f"the spare count of {key} fell from {seen.objects[key].target_spare_count} to "
+        f"{spare_count} ({location})"
+        for key, (spare_count, location) in sorted(seen.drops.items(), key=lambda drop: drop[1])
+    ]
+    unsampled = sum(seen.sample_counts.get(key, 0) < SAMPLE_COUNT_MIN for key in seen.objects)
+    if unsampled:
+        problems.append(f"{unsampled} objects were sampled fewer than {SAMPLE_COUNT_MIN} times")
+    summary = (
+        f"{sum(seen.sample_counts.values())} samples of {len(seen.objects)} objects, "
+        f"{len(seen.drops)} lost redundancy"
+    )
+    return verdict_of("redundancy kept", problems, summary)

@@ -1,0 +1,252 @@
+"""Objects that are written before the cluster changes, sampled meanwhile and read afterwards."""
+
+from __future__ import annotations
+
+import itertools
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from http import HTTPStatus
+from typing import TYPE_CHECKING
+
+from botocore.exceptions import BotoCoreError, ClientError
+
+from chaos.bodies import body_of
+from chaos.errors import ChaosError
+from chaos.redundancy import TrackedObject, describe, has_surplus, is_complete, is_erasure_coded
+from chaos.workload import connect
+from rucket_platform.errors import AdminApiError, ServerUnreachable, WaitTimeout
+from rucket_platform.wait import wait_until
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from mypy_boto3_s3.client import S3Client
+
+    from chaos.changing_cluster import ChangingCluster
+    from chaos.scenario import Rebalance
+    from rucket_platform.clients.admin import AdminClient, BlobLocation
+
+LARGE_BYTES = 1024 * 1024
+"""Objects of this size or more are erasure-coded on four nodes or more."""
+
+SAMPLE_COUNT_MIN = 2
+"""How often each object must be sampled under load."""
+
+_LARGE_SIZES_BYTES = (LARGE_BYTES, LARGE_BYTES, LARGE_BYTES + 300_001)
+_REPLICATED_BYTES = 50_000
+_REPLICATED_COUNT = 16
+_THREAD_COUNT = 3
+_WRITE_ROUNDS = 3
+_CONFIRMATIONS = 2
+_SAMPLE_PAUSE_S = 0.05
+_MOVE_TIMEOUT_S = 120.0
+_REPAIR_TIMEOUT_S = 60.0
+_CLEANUP_TIMEOUT_S = 90.0
+
+
+@dataclass(slots=True)
+class Observations:
+    """What was seen of the watched objects.
+
+    Attributes:
+        sizes_bytes: Of all watched objects, by key.
+        sample_counts: How often each object was sampled under load, by key.
+        drops: The lowest spare count of each object whose redundancy fell, and its location then.
+        incomplete: The objects that were not fully redundant at the end, and their locations.
+        unreadable: The objects that did not read back, and why.
+    """
+
+    sizes_bytes: dict[str, int]
+    objects: dict[str, TrackedObject] = field(default_factory=dict)
+    sample_counts: dict[str, int] = field(default_factory=dict)
+    drops: dict[str, tuple[int, str]] = field(default_factory=dict)
+    incomplete: dict[str, str] = field(default_factory=dict)
+    unreadable: dict[str, str] = field(default_factory=dict)
+
+
+class WatchedObjects:
+    """Large objects and a few replicated ones, which the load never touches."""
+
+    def __init__(self, cluster: ChangingCluster, bucket: str, rebalance: Rebalance) -> None:
+        self._cluster = cluster
+        self._bucket = bucket
+        self._awaits_cleanup = rebalance.awaits_cleanup
+        self._turns = itertools.count()
+        self._complete_at_s: dict[str, float] = {}
+        large = zip(range(rebalance.object_count), itertools.cycle(_LARGE_SIZES_BYTES))
+        self.seen = Observations(
+            {f"watched/large-{number}": size_bytes for number, size_bytes in large}
+            | {f"watched/small-{number}": _REPLICATED_BYTES for number in range(_REPLICATED_COUNT)}
+        )
+
+    def write(self) -> None:
+        """Write the objects, and wait until all are fully redundant.
+
+        A busy cluster may replicate a large object, so such an object is written again.
+
+        Raises:
+            ChaosError: A write failed, or the objects did not become fully redundant.
+        """
+        sizes_bytes, clients = self.seen.sizes_bytes, self._clients()
+        keys = list(sizes_bytes)
+        for _ in range(_WRITE_ROUNDS):
+            with ThreadPoolExecutor(_THREAD_COUNT) as threads:
+                list(threads.map(self._put, keys, itertools.cycle(clients)))
+            located, incomplete = self._await_complete(keys)
+            if incomplete or len(located) < len(keys):
+                raise ChaosError(
+                    f"The objects were not fully redundant before the scenario began: {incomplete}"
+                )
+            self.seen.objects |= {key: TrackedObject(blob) for key, blob in located.items()}
+            keys = [
+                key
+                for key in keys
+                if sizes_bytes[key] >= LARGE_BYTES and not is_erasure_coded(located[key])
+            ]
+
+    @contextmanager
+    def sampling(self) -> Iterator[None]:
+        """Sample the objects in background threads for as long as the context is open."""
+        stopping = threading.Event()
+
+        keys = list(self.seen.objects)
+
+        def run(first: int) -> None:
+            for key in itertools.cycle(keys[first::_THREAD_COUNT]):
+                if stopping.wait(_SAMPLE_PAUSE_S):
+                    return
+                self.sample(key)
+
+        with ThreadPoolExecutor(_THREAD_COUNT, thread_name_prefix="chaos-sampler") as threads:
+            samplers = [threads.submit(run, first) for first in range(_THREAD_COUNT)]
+            try:
+                yield
+            finally:
+                stopping.set()
+            for sampler in samplers:
+                sampler.result()
+
+    def sample(self, key: str) -> None:
+        """Locate one object, and record a drop of its redundancy.
+
+        The server queries the nodes one by one, so a response can miss a fragment that moves at
+        that moment. A drop therefore counts only if further responses confirm it.
+        """
+        tracked, started_s = self.seen.objects[key], time.monotonic()
+        down: set[str] = set()
+        try:
+            admin = self._next_admin()
+            (blob,) = admin.locate(self._bucket, key)
+            for _ in range(_CONFIRMATIONS):
+                if tracked.spare_count(blob, down) >= tracked.target_spare_count:
+                    break
+                admin = self._next_admin()
+                # A response omits an unresponsive node that holds a surplus fragment.
+                down |= _down_nodes(admin)
+                (blob,) = admin.locate(self._bucket, key)
+                down |= _down_nodes(admin)
+        except (AdminApiError, ServerUnreachable):
+            return  # The node is restarting. A verdict fails if too few samples succeed.
+        spare_count = tracked.spare_count(blob, down)
+        lowest, _ = self.seen.drops.get(key, (tracked.target_spare_count, ""))
+        if spare_count < lowest:
+            self.seen.drops[key] = (spare_count, describe(blob))
+        tracked.record(blob, down)
+        self.seen.sample_counts[key] = self.seen.sample_counts.get(key, 0) + 1
+        if is_complete(blob) or spare_count < 0:  # A lost object has nothing left to wait for.
+            self._complete_at_s[key] = started_s
+
+    def await_moves(self) -> None:
+        """Wait, during `sampling`, until data has moved and every object is complete again."""
+        objects = self.seen.objects
+        with suppress(WaitTimeout):  # The verdicts report what is left.
+            wait_until(
+                lambda: any(tracked.has_moved for tracked in objects.values()),
+                timeout_s=_REPAIR_TIMEOUT_S,
+                what="data to move",
+            )
+            since_s = time.monotonic()
+            wait_until(
+                lambda: all(
+                    self._complete_at_s.get(key, 0) > since_s
+                    and self.seen.sample_counts[key] >= SAMPLE_COUNT_MIN
+                    for key in objects
+                ),
+                timeout_s=_MOVE_TIMEOUT_S,
+                what="all objects to be complete",
+            )
+            if self._awaits_cleanup and not self.seen.drops:
+                wait_until(
+                    lambda: not any(has_surplus(tracked.last) for tracked in objects.values()),
+                    timeout_s=_CLEANUP_TIMEOUT_S,
+                    what="the surplus to be deleted",
+                )
+
+    def check_at_end(self, load_keys: Iterable[str]) -> None:
+        """Check the redundancy of the watched objects and of the load's, and read the former."""
+        keys = list(self.seen.objects)
+        _, self.seen.incomplete = self._await_complete([*keys, *load_keys])
+        with ThreadPoolExecutor(_THREAD_COUNT) as threads:
+            problems = list(threads.map(self._read, keys, itertools.cycle(self._clients())))
+        self.seen.unreadable = {key: why for key, why in zip(keys, problems, strict=True) if why}
+
+    def _await_complete(
+        self, keys: Iterable[str]
+    ) -> tuple[dict[str, BlobLocation], dict[str, str]]:
+        """The locations of the objects that are complete, and the state of all others."""
+        located: dict[str, BlobLocation] = {}
+        incomplete = dict.fromkeys(keys, "not located")
+
+        def are_complete() -> bool:
+            for key in list(incomplete):
+                try:
+                    blobs = self._next_admin().locate(self._bucket, key)
+                except (AdminApiError, ServerUnreachable) as error:
+                    is_gone = (
+                        isinstance(error, AdminApiError) and error.status == HTTPStatus.NOT_FOUND
+                    )
+                    incomplete[key] = str(error)
+                    if is_gone and key not in self.seen.sizes_bytes:  # The load has deleted it.
+                        del incomplete[key]
+                    continue
+                incomplete[key] = "; ".join(map(describe, blobs))
+                if all(map(is_complete, blobs)):
+                    del incomplete[key]
+                    located.update((key, blob) for blob in blobs)
+            return not incomplete
+
+        with suppress(WaitTimeout):
+            wait_until(are_complete, timeout_s=_REPAIR_TIMEOUT_S, what="full redundancy")
+        return located, incomplete
+
+    def _next_admin(self) -> AdminClient:
+        admins = self._cluster.admins()
+        return admins[next(self._turns) % len(admins)]
+
+    def _clients(self) -> list[S3Client]:
+        return [
+            connect(target.connection(), target.endpoint, has_retries=True)
+            for target in self._cluster.targets
+        ]
+
+    def _put(self, key: str, client: S3Client) -> None:
+        body = body_of(key, self.seen.sizes_bytes[key])
+        try:
+            client.put_object(Bucket=self._bucket, Key=key, Body=body)
+        except (ClientError, BotoCoreError) as error:
+            raise ChaosError(f"Writing {key} failed before the scenario began: {error}") from error
+
+    def _read(self, key: str, client: S3Client) -> str:
+        """Why the object did not read back, or an empty string if it did."""
+        try:
+            body = client.get_object(Bucket=self._bucket, Key=key)["Body"].read()
+        except (ClientError, BotoCoreError) as error:
+            return str(error)
+        return "" if body == body_of(key, self.seen.sizes_bytes[key]) else "the bytes differ"
+
+
+def _down_nodes(admin: AdminClient) -> set[str]:
+    return {name for name, health in admin.node_health().items() if health == "failed"}

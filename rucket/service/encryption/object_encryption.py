@@ -288,7 +288,9 @@ class ObjectOpener:
         Raises:
             CorruptionError: it isn't what was encrypted.
         """
-        opener = StreamOpener(self._data_key, b"", len(inline), span)
+        # Another region stores a small multipart object inline, encrypted as its only part.
+        stream_id = streams_of(self._metadata)[0].stream_id
+        opener = StreamOpener(self._data_key, stream_id, len(inline), span)
         start, stop = opener.sealed_span
         return opener.open(start, inline[start:stop])
 

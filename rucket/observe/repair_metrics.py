@@ -42,6 +42,12 @@ class RepairMetrics:
             "Under-replicated blobs: a replica or fragment is missing on this node, or on a node "
             "that is away. Of the latter, each blob is counted by one node.",
         )
+        self._counting = gauge(
+            "rucket_repair_counting",
+            "1 while this node is still counting its missing blobs, so that "
+            "`rucket_repair_missing_blobs` is only a lower bound.",
+        )
+        self._counting.set(1)
         self._missing_bytes = gauge(
             "rucket_repair_missing_bytes", "Bytes of those blobs, as far as they are known."
         )
@@ -83,6 +89,7 @@ class RepairMetrics:
         """Records how many blobs this node lacks. See `NodeReport` for `counted_placement`."""
         self._missing_blobs.set(blob_count + self._absent_count)
         self._missing_bytes.set(size_bytes)
+        self._counting.set(counted_placement is None)
         self._missing_count = blob_count
         with self._report_lock:
             work = msgspec.structs.replace(

@@ -27,6 +27,15 @@ def test_what_is_missing_and_what_was_fetched_is_told() -> None:
     assert "rucket_repair_lost_blobs_total 1.0" in text
 
 
+def test_an_incomplete_count_is_marked() -> None:
+    """A dashboard can then tell an unknown number of missing blobs from none."""
+    metrics = RepairMetrics()
+    assert "rucket_repair_counting 1.0" in expose(metrics)
+
+    metrics.is_missing(0, 0, counted_placement=7)
+    assert "rucket_repair_counting 0.0" in expose(metrics)
+
+
 def test_what_is_to_be_written_anew_is_work_like_what_is_missing() -> None:
     """Who waits until nothing is missing waits for both."""
     told = list[NodeWork]()

@@ -77,6 +77,7 @@ class RepairMetrics:
             "Blobs that this node has found to be unrecoverable and that objects still reference. "
             "`rucket cluster lost-objects` lists the objects by bucket and key.",
         )
+        self._unrecoverable.set(0)
         self._backlog = gauge(
             "rucket_repair_backlog_records",
             "Backlog of the log's records whose blobs replica repair hasn't checked, and one more "

@@ -37,6 +37,7 @@ def small_limits(*, has_short_journals: bool) -> Iterator[None]:
         (refitting, "LOOK_S_MIN", 2.0),
         (refitting, "LOOK_S_MAX", 10.0),
         (refitting, "RETRY_S", 1.0),
+        (refitting, "SPREAD_S_MAX", 6.0),
         (garbage, "ORPHAN_INTERVAL_S", ORPHAN_INTERVAL_S),
         (garbage, "ORPHAN_RETRY_S", 1.0),
         (missed_deletions, "INTERVAL_S", 2.0),

@@ -17,7 +17,7 @@ from rucket.ports.transport import ConnectionLostError
 from rucket.store.blobs.blob_ids import coding_of
 from tests.simulation.cluster import convergence, faults, operations
 from tests.simulation.cluster.cluster import Cluster, NotRepairedError
-from tests.simulation.cluster.limits import ORPHAN_INTERVAL_S, OUT_AFTER_S
+from tests.simulation.cluster.limits import OUT_AFTER_S
 from tests.simulation.cluster.plan import Plan
 from tests.simulation.cluster.situations import Situation
 from tests.simulation.workload import ALL_KEYS, KEYS
@@ -202,18 +202,17 @@ async def _refused_repeat(cluster: Cluster) -> None:
 @_scenario(Plan(3))
 async def _clock_step_before_commit(cluster: Cluster) -> None:
     """One node's clock jumps ahead while another node's blob waits for its commit."""
-    writer, stepped = _followers(cluster)
+    checker, writer = cluster.checker, _followers(cluster)[0]
     process = writer.node.process
     await _store_uncommitted_blob(cluster, writer, [process])
-    unreferenced = cluster.checker.inventories[writer.name].copies.keys() - cluster.checker.live
-    await cluster.until(
-        lambda: unreferenced & cluster.checker.inventories[stepped.name].copies.keys(), "replica"
-    )
+    (blob_id,) = checker.inventories[writer.name].copies.keys() - checker.live
+    stepped = cluster.nodes[max(checker.numbers(blob_id).keys() - {writer.name})]
     stepped.machine.clock.leap(2 * faults.HOUR_MS)
+    stepped.maintenance.kill()  # The new process searches for orphans at once.
     cluster.note(Situation.CLOCK_STEPPED)
-    await cluster.sleep(ORPHAN_INTERVAL_S + 3.0)
+    await cluster.sleep(2.0)  # After a longer pause, the node would refuse the commit.
     process.resume()
-    await cluster.sleep(2.0)
+    await cluster.sleep(4.0)
     stepped.machine.clock.leap(-2 * faults.HOUR_MS)
 
 

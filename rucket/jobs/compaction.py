@@ -102,10 +102,19 @@ class PacedCompaction:
         self._throttle = throttle
         self._current = 0
 
-    def job(self, name: JobName, retry_s: float = RETRY_S, *, yields: bool = False) -> Job:
-        """The steps, with their schedule. Damage on one device holds up no others."""
+    def job(self, name: JobName, retry_s: float | None = None, *, yields: bool = False) -> Job:
+        """The steps, with their schedule. Damage on one device holds up no others.
+
+        Args:
+            retry_s: the pause after a failed step. By default it is as short as `REST_S`,
+                because a full disk can fail a pass and then needs the next pass to free space.
+        """
         return Job(
-            name=name, step=paced(self.step), retry_s=retry_s, after_damage_s=retry_s, yields=yields
+            name=name,
+            step=paced(self.step),
+            retry_s=REST_S if retry_s is None else retry_s,
+            after_damage_s=RETRY_S if retry_s is None else retry_s,
+            yields=yields,
         )
 
     async def step(self) -> float:

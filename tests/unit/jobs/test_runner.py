@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.jobs.compaction import PacedCompaction
+from rucket.jobs.compaction import REST_S, PacedCompaction
 from rucket.jobs.runner import (
     AFTER_DAMAGE_S,
     Job,
@@ -22,7 +22,7 @@ from rucket.jobs.runner import (
 )
 from rucket.model.errors import CorruptionError, OperatingError, StorageFullError
 from rucket.ports.cluster import ClusterView
-from rucket.ports.jobs import JobState
+from rucket.ports.jobs import JobName, JobState
 from rucket.state.job_notes import pause_job, start_job
 from tests.simulator.errors import UnawaitedFailureError
 from tests.simulator.process import Process, SimulatedClock, SimulatedRandom, SimulatedTasks
@@ -324,3 +324,19 @@ def test_replicas_are_fetched_soon_after_a_disk_has_room_again(world: World) -> 
     job = Job(name="repair", step=paced(compaction.step), retry_s=5.0)
     world.run(job, world.tasks.sleep(120))
     assert full_s <= repair.done_s < full_s + 10
+
+
+def test_compaction_resumes_soon_after_a_pass_found_the_disk_full(world: World) -> None:
+    """A full node stays unready until a pass removes the segments that deletions have emptied."""
+    passes_s: list[float] = []
+
+    class FullAtFirst:
+        def step(self) -> int:
+            passes_s.append(world.scheduler.now_s)
+            if len(passes_s) == 1:
+                raise StorageFullError("no space for the live records")
+            return 0
+
+    job = PacedCompaction(world.tasks, [FullAtFirst()], 1).job(JobName.COMPACTION)
+    world.run(job, world.tasks.sleep(120))
+    assert passes_s[1] - passes_s[0] < REST_S + 1

@@ -41,7 +41,8 @@ class WalSettings(Section):
     """``[storage.wal]``; obeyed by the node process, checkpoints by the maintenance process.
 
     Attributes:
-        segment_size_bytes: size of a segment of the log; then the next one begins.
+        segment_size_bytes: size of a segment of the write-ahead log. Segments are smaller on a disk
+            that cannot hold 32 of them.
         segment_age_s: age of a segment at which the next write begins another one, so that old
             segments can be removed though little is written.
         recovery: what a start reads. ``light``: the newest segment, and what the index lacks.

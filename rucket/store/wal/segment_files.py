@@ -20,6 +20,8 @@ SUFFIX = ".wal"
 _UNFINISHED_SUFFIX = ".new"
 _ZEROS = bytes(1024 * 1024)
 _HASTY_SIZE_BYTES = 4 * 1024 * 1024
+_CAPACITY_SHARE = 32
+"""A spare takes at most this fraction of its disk, so the spares of two logs fit in one reserve."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,16 +134,21 @@ class SegmentFiles:
         )
 
     def make_spare_in_advance(self) -> Spare:
-        """As `make_spare`, before a writer needs it.
+        """As `make_spare`, before a writer needs it, and smaller on a small disk.
+
+        A node of a cluster has two logs, which create their spares at the same time when the node
+        catches up. Full-size spares could take all the space that deletions have just freed.
 
         Raises:
             StorageFullError: too little would be left for removals.
         """
-        if free_beyond_reserve(self._disk, self._directory) < self._segment_size_bytes:
+        share_bytes = blocks(self._disk.capacity_bytes(self._directory) // _CAPACITY_SHARE)
+        size_bytes = min(self._segment_size_bytes, max(share_bytes, _HASTY_SIZE_BYTES))
+        if free_beyond_reserve(self._disk, self._directory) < size_bytes:
             raise StorageFullError(
                 f"{self._directory}: the remaining room is reserved for removals"
             )
-        return self.make_spare()
+        return self._make_spare(size_bytes)
 
     def make_spare(self, room_bytes: int = 0) -> Spare:
         """A file for a segment with room for a frame of `room_bytes`, full of zeros that are really

@@ -1,0 +1,49 @@
+"""The size of the segments that a log creates in advance."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+from typing_extensions import override
+
+from rucket.disk.os_disk import OsDisk
+from rucket.store.wal.segment_files import SegmentFiles
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+_MIB = 1024 * 1024
+
+
+class _EmptyDisk(OsDisk):
+    """Reports that all of its capacity is free."""
+
+    def __init__(self, capacity_bytes: int) -> None:
+        super().__init__()
+        self._capacity_bytes = capacity_bytes
+
+    @override
+    def capacity_bytes(self, path: str) -> int:
+        return self._capacity_bytes
+
+    @override
+    def free_bytes(self, path: str) -> int:
+        return self._capacity_bytes
+
+
+@pytest.mark.parametrize(
+    ("capacity_mib", "segment_mib", "expected_mib"),
+    [(128, 64, 4), (256, 64, 8), (64, 64, 4), (64, 1, 1), (4096, 8, 8)],
+)
+def test_a_spare_segment_takes_a_small_part_of_a_small_disk(
+    tmp_path: Path, capacity_mib: int, segment_mib: int, expected_mib: int
+) -> None:
+    """Full-size spares filled the disk of a node again while it recovered from a full disk."""
+    files = SegmentFiles(_EmptyDisk(capacity_mib * _MIB), str(tmp_path), segment_mib * _MIB)
+
+    spare = files.make_spare_in_advance()
+    spare.file.close()
+
+    assert spare.size_bytes == expected_mib * _MIB
+    assert [path.stat().st_size for path in tmp_path.iterdir()] == [spare.size_bytes]

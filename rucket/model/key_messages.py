@@ -41,12 +41,14 @@ class KeyRequest(Record, frozen=True):
     Attributes:
         batch: changes that the receiver merges before it reads the objects.
         with_data: whether the reply includes the bodies of small objects.
+        wanted: large versions that the receiver starts to transfer to the sender.
     """
 
     batch: Batch
     bucket_name: str
     objects: Annotated[tuple[ObjectRef, ...], msgspec.Meta(max_length=OBJECTS_PER_REQUEST_MAX)]
     with_data: bool = False
+    wanted: Annotated[tuple[ObjectRef, ...], msgspec.Meta(max_length=OBJECTS_PER_REQUEST_MAX)] = ()
 
 
 class KeyReply(Record, frozen=True):

@@ -42,6 +42,12 @@ PATH: Final = "/regions"
 FORWARDED_HEADER: Final = "x-rucket-forwarded-for"
 """A request with it is a client's, whose address and port these are: any path of S3."""
 
+FORWARDED_BUCKET_PARAMETER: Final = ";bucket="
+"""Follows the port in `FORWARDED_HEADER`. Its percent-encoded value is the bucket that the client's
+Host header names, or empty for a path-style request. It is not a header of its own, because earlier
+releases would forward such a header from a client unchanged.
+"""
+
 FORWARDED_SCHEME_HEADER: Final = "x-rucket-forwarded-scheme"
 FORWARDED_TRACE_HEADER: Final = "x-rucket-traceparent"
 """The ``traceparent`` of such a request here: its own one may be part of what the client signed."""
@@ -223,10 +229,16 @@ class Answer(Record, frozen=True):
 
 
 class UploadRequest(Record, frozen=True):
-    """Asks to send a version in pieces."""
+    """Asks to send a version in pieces.
+
+    Attributes:
+        sender: the sending region. Regions can split and encrypt the same version differently, so
+            only this region may resume the transfer. Earlier releases leave it empty.
+    """
 
     name: str
     metadata: ObjectMetadata
+    sender: str = ""
 
 
 class UploadState(Record, frozen=True):

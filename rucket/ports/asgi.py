@@ -33,6 +33,8 @@ IS_ONE_TOO_MANY: Final = "rucket.is_one_too_many"
 TLS_VERSION: Final = "rucket.tls_version"
 CIPHER_SUITE: Final = "rucket.cipher_suite"
 IS_FORWARDED: Final = "rucket.is_forwarded"
+FORWARDED_BUCKET: Final = "rucket.forwarded_bucket"
+"""The bucket that the Host header names in the forwarding region. Empty for path style."""
 
 
 class ClientGoneError(OSError):

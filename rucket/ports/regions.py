@@ -24,7 +24,7 @@ class ForwardedRequest(msgspec.Struct, frozen=True):
     """A client's request, as it came.
 
     Attributes:
-        remote: the client's address and port.
+        remote: the client's address and port, followed by `FORWARDED_BUCKET_PARAMETER`.
         tls_version: the TLS version of the client's connection, or empty without TLS.
     """
 

@@ -29,7 +29,7 @@ from rucket.model.errors import (
     SlowDown,
     StorageFullError,
 )
-from rucket.ports.asgi import ClientGoneError
+from rucket.ports.asgi import FORWARDED_BUCKET, ClientGoneError
 from rucket.service.authorization.requester import ANONYMOUS
 from rucket.service.buckets import check_expected_owner
 from rucket.service.geo.placement import placement_of
@@ -55,6 +55,7 @@ from rucket.wire.request_observer import (
 )
 from rucket.wire.request_target import (
     NO_PARAMETERS,
+    NamedBucket,
     RequestTarget,
     bucket_of_host,
     parse_query,
@@ -187,8 +188,9 @@ class _S3Application:
             self._observer.crashed(exchange.request_id, exchange.operation, error)
 
     async def _dispatch(self, exchange: Exchange) -> S3Response:
-        host = exchange.headers.get("host", "")
-        named = bucket_of_host(host, self._gateway.settings.host_names)
+        named = self._bucket_of_host(exchange)
+        if named is not None:
+            exchange.host_bucket = named.name
         exchange.is_for_website = named is not None and named.is_website
         is_health = named is None and exchange.raw_path.startswith(HEALTH_PREFIX)
         if not is_health:
@@ -216,6 +218,13 @@ class _S3Application:
         if target.bucket is None and exchange.method == "POST" and not exchange.raw_query:
             return await self._ask_of_account(exchange, target)
         return await self._operate(exchange, target)
+
+    def _bucket_of_host(self, exchange: Exchange) -> NamedBucket | None:
+        """Resolve the Host header as the client's region does. Regions can have other domains."""
+        forwarded: str | None = exchange.scope.get(FORWARDED_BUCKET)
+        if forwarded is not None:
+            return NamedBucket(forwarded, is_website=False) if forwarded else None
+        return bucket_of_host(exchange.headers.get("host", ""), self._gateway.settings.host_names)
 
     def _is_local_read(self, exchange: Exchange, bucket_name: str | None) -> bool:
         """Whether client or bucket accept a read from this node alone, which may be outdated."""
@@ -270,7 +279,7 @@ class _S3Application:
             signed = SignedRequest(method, exchange.raw_path, b"", {})
         else:
             signed = SignedRequest(method, exchange.raw_path, exchange.raw_query, headers)
-        authenticated = authenticate(gateway, signed, exchange.received_ms)
+        authenticated = authenticate(gateway, signed, exchange.received_ms, exchange.host_bucket)
         exchange.access_key_id = authenticated.access_key_id
         if authenticated.access_key_id:
             exchange.requester_id = authenticated.requester.logged_name

@@ -15,7 +15,6 @@ from rucket.model.errors import AccessDenied, InvalidAccessKeyId, InvalidToken
 from rucket.service.authorization.requester import ANONYMOUS, Requester
 from rucket.service.gateway import signing_regions
 from rucket.service.users import find_credentials
-from rucket.wire.request_target import resolve_target
 from rucket.wire.sigv2 import authentication as version_2
 from rucket.wire.sigv4 import authentication as version_4
 from rucket.wire.sigv4 import header_auth
@@ -48,8 +47,13 @@ class Authenticated(msgspec.Struct, frozen=True):
     access_key_id: str
 
 
-def authenticate(gateway: Gateway, request: SignedRequest, now_ms: int) -> Authenticated:
+def authenticate(
+    gateway: Gateway, request: SignedRequest, now_ms: int, host_bucket: str = ""
+) -> Authenticated:
     """Finds the requester of a request that has just come.
+
+    Args:
+        host_bucket: the bucket that the Host header names, which Signature Version 2 signs.
 
     Raises:
         InvalidAccessKeyId: no user has the access key.
@@ -57,7 +61,7 @@ def authenticate(gateway: Gateway, request: SignedRequest, now_ms: int) -> Authe
         S3Error: the claim is malformed, outdated or wrong.
     """
     if version_2.is_claimed(request):
-        return _authenticate_by_version_2(gateway, request, now_ms)
+        return _authenticate_by_version_2(gateway, request, now_ms, host_bucket)
     parsed = version_4.parse(request, signing_regions(gateway.settings))
     if parsed is None:
         return Authenticated(ANONYMOUS, _context_without_signature(request.headers), "")
@@ -84,21 +88,13 @@ def authenticate_account(
 
 
 def _authenticate_by_version_2(
-    gateway: Gateway, request: SignedRequest, now_ms: int
+    gateway: Gateway, request: SignedRequest, now_ms: int, host_bucket: str
 ) -> Authenticated:
     parsed = version_2.parse(request)
     if not parsed.is_url and (unsigned := carried_headers(request.raw_query)):
         raise headers_not_signed(unsigned)
     credentials = _credentials(gateway, parsed.access_key_id, parsed.security_token)
-    host = request.headers.get("host", "")
-    target = resolve_target(host, request.raw_path, gateway.settings.host_names)
-    version_2.verify(
-        request,
-        parsed,
-        credentials.secret_access_key,
-        (target.bucket or "") if target.is_virtual_host else "",
-        now_ms,
-    )
+    version_2.verify(request, parsed, credentials.secret_access_key, host_bucket, now_ms)
     context = _context_without_signature(request.headers)
     return Authenticated(credentials.requester, context, parsed.access_key_id)
 

@@ -25,6 +25,7 @@ from rucket.model.errors import (
     OperatingError,
     RegionUnreachableError,
     S3Error,
+    ServiceUnavailable,
 )
 from rucket.model.key_messages import ObjectRef
 from rucket.model.names import check_object_key
@@ -70,11 +71,15 @@ async def answer_near_or_far(
     if may_forward and route.name in UPLOAD_OPERATIONS:
         if regions := regions_of_upload(request, gateway, route):
             return await answer_from_upload_region(exchange, request, gateway, route, regions)
-    elif may_forward and (route.name in _READS or route.name in _DELETES):
+    elif (may_forward and route.name in _READS) or route.name in _DELETES:
         bucket = _find_bucket(gateway, request.bucket or "")
         if bucket is not None and route.name in _READS:
             return await _read(exchange, request, gateway, route, bucket)
         if bucket is not None and _is_deleted_by_home(request, gateway, route, bucket):
+            if not may_forward:
+                raise ServiceUnavailable(
+                    "The home region of this bucket is changing. Nothing was deleted. Try again."
+                )
             return await _delete_at_home(exchange, request, gateway, route, bucket)
     coordinator = coordinator_of(gateway)
     if coordinator is not None and (needed := _needed_object(request, route)) is not None:

@@ -47,6 +47,7 @@ class Exchange:
         is_admitted: whether it counts as a request in flight.
         is_for_control: whether it is a request of the S3 Control API.
         is_for_website: whether a browser wants a page, and no document of S3.
+        host_bucket: the bucket that the Host header names. Empty for a path-style request.
         bucket_region: the region of its bucket; empty where it has none.
         remote: the client's address.
         cipher_suite, tls_version: of the connection; empty without TLS.
@@ -69,6 +70,7 @@ class Exchange:
     is_admitted = False
     is_for_control = False
     is_for_website = False
+    host_bucket = ""
     bucket_region = b""
 
     def __init__(self, gateway: Gateway, scope: Scope, receive: Receive, send: Send) -> None:

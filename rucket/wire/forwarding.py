@@ -7,8 +7,10 @@ any other request. A region never forwards a request that it received from anoth
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
+from urllib.parse import quote
 
 from rucket.model.errors import RegionRefusesError, RegionUnreachableError, ServiceUnavailable
+from rucket.model.region_messages import FORWARDED_BUCKET_PARAMETER
 from rucket.ports.regions import ForwardedRequest
 from rucket.service.geo.coordination import coordinator_of
 from rucket.wire.body import read_small
@@ -120,7 +122,7 @@ def _copy(exchange: Exchange, body: bytes) -> ForwardedRequest:
         exchange.raw_query,
         exchange.headers,
         body,
-        exchange.remote,
+        exchange.remote + FORWARDED_BUCKET_PARAMETER + quote(exchange.host_bucket, safe=""),
         exchange.scheme,
         exchange.tls_version,
     )

@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
+from urllib.parse import unquote
 
 from rucket.model.errors import (
     CommitUnknownError,
@@ -21,6 +22,7 @@ from rucket.model.errors import (
 )
 from rucket.model.key_messages import FORWARDED_TLS_HEADER, ConditionalWrite, KeyRequest
 from rucket.model.region_messages import (
+    FORWARDED_BUCKET_PARAMETER,
     FORWARDED_HEADER,
     FORWARDED_SCHEME_HEADER,
     MESSAGE_SIZE_BYTES_MAX,
@@ -35,7 +37,7 @@ from rucket.model.region_messages import (
     decode_piece,
     encode_message,
 )
-from rucket.ports.asgi import IS_FORWARDED, IS_ONE_TOO_MANY, TLS_VERSION
+from rucket.ports.asgi import FORWARDED_BUCKET, IS_FORWARDED, IS_ONE_TOO_MANY, TLS_VERSION
 from rucket.service.bucket_replication.status import replicated_from_here
 from rucket.service.geo.coordination import coordinator_of
 from rucket.service.geo.incoming import HEARD_PREFIX, IncomingChanges
@@ -85,10 +87,14 @@ class RegionsApp:
         """Answers a request."""
         headers = dict(scope["headers"])
         if _FORWARDED in headers:
-            host, _, port = headers[_FORWARDED].decode("latin-1").rpartition(":")
+            forwarded = headers[_FORWARDED].decode("latin-1")
+            remote, has_bucket, bucket = forwarded.partition(FORWARDED_BUCKET_PARAMETER)
+            host, _, port = remote.rpartition(":")
             scheme = headers.get(_FORWARDED_SCHEME, b"http").decode("latin-1")
             client = (host, int(port) if port.isdigit() else 0)
             scope = {**scope, "client": client, "scheme": scheme, IS_FORWARDED: True}
+            if has_bucket:
+                scope[FORWARDED_BUCKET] = unquote(bucket)
             if _FORWARDED_TLS in headers:
                 scope[TLS_VERSION] = headers[_FORWARDED_TLS].decode("latin-1")
             await self._s3(scope, receive, send)

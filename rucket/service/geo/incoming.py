@@ -42,6 +42,7 @@ from rucket.state.bucket_merging import is_news
 from rucket.state.causality import newest_stamp
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
+    AbortMultipartUpload,
     MergeAccessKey,
     MergeBucket,
     MergeEntities,
@@ -60,15 +61,20 @@ from rucket.state.rows import (
     CONTENT,
     PART,
     TRANSFERS_ID,
+    UPLOAD,
+    bucket_prefix,
     find_bucket,
     find_upload,
+    ordered,
+    prefix_end,
 )
 from rucket.state.stream_rules import OF_OTHER_LOGS
 from rucket.state.version_merging import Need, need_of
 
 if TYPE_CHECKING:
-    from rucket.model.records import BucketState, Record
+    from rucket.model.records import BucketState, MultipartUpload, Record
     from rucket.model.region_messages import SentChange
+    from rucket.ports.index import Snapshot
     from rucket.service.gateway import Gateway
 
 HEARD_PREFIX: Final = OF_OTHER_LOGS
@@ -76,6 +82,7 @@ HEARD_PREFIX: Final = OF_OTHER_LOGS
 
 _ATTEMPTS_MAX: Final = 20
 _ENTITIES_PER_COMMAND: Final = 32
+_TRANSFERS_PER_VERSION_MAX: Final = 64
 _PAUSE_S: Final = 0.002
 _MS_PER_S: Final = 1000
 _NEEDS_KEY: Final = (
@@ -239,7 +246,17 @@ class IncomingChanges:
             return Result.AHEAD
         if isinstance(change, SentRemoval):
             return await self._take_removal(change)
-        return await self._take_version(batch.buckets[change.bucket], change)
+        result = await self._take_version(batch.buckets[change.bucket], change)
+        if change.upload_id and result in (Result.TAKEN, Result.GONE):
+            await self._end_transfers(change)
+        return result
+
+    async def _end_transfers(self, sent: SentVersion) -> None:
+        """Free the transfers of a merged version, which several regions may have started."""
+        name = upload_name(sent.metadata)
+        for upload in self._gateway.index.read(lambda snapshot: transfers_of(snapshot, name)):
+            command = AbortMultipartUpload(self._new_id(), TRANSFERS_ID, name, upload.upload_id)
+            await self._gateway.commits.commit(command)
 
     async def _take_removal(self, change: SentRemoval) -> Result:
         bucket = self._gateway.index.read(lambda rows: find_bucket(rows, change.bucket_name))
@@ -365,6 +382,13 @@ class IncomingChanges:
 def upload_name(metadata: ObjectMetadata) -> str:
     """The name of the upload of a version that comes in pieces."""
     return f"{metadata.hlc:016x}{metadata.version_id.hex()}"
+
+
+def transfers_of(snapshot: Snapshot, name: str) -> list[MultipartUpload]:
+    """Return the unfinished transfers with this name. Their initiators are the sending regions."""
+    prefix = bucket_prefix(TRANSFERS_ID) + ordered(name)
+    rows = snapshot.scan(Table.UPLOADS, prefix, prefix_end(prefix), _TRANSFERS_PER_VERSION_MAX)
+    return [UPLOAD.decode(value) for _, value in rows]
 
 
 def _stamp_ms(batch: Batch, change: SentChange) -> int:

@@ -78,6 +78,8 @@ def may_lack_changes(snapshot: Snapshot, region: str, bucket: BucketInfo, ref: O
     if position is None or state is None:
         return True
     stones = tombstones_of(snapshot, bucket.name, ref).values()
+    if len(stones) >= _TOMBSTONES_PER_KEY_MAX:
+        return True  # The tombstone of an older version may be more recent than any of these.
     timestamps = [state.hlc, state.versioning_hlc, *state.changed.values()]
     timestamps += [stone.hlc for stone in stones if stone.region != region]
     if max(timestamps) > position.hlc:

@@ -7,16 +7,19 @@
 
 Both use the messages and merge rules of replication, so they only apply changes earlier than the
 stream would. A pull carries small bodies itself and waits for the stream to deliver large ones.
+A stream carries only its own region's writes, and that region may be down. A pull therefore asks
+the peer to relay a large version from a third region.
 """
 
 from __future__ import annotations
 
 import math
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.errors import RegionRefusesError, RegionUnreachableError
+from rucket.model.errors import OperatingError, RegionRefusesError, RegionUnreachableError
 from rucket.model.key_messages import OBJECTS_PER_REQUEST_MAX, KeyReply, KeyRequest, ObjectRef
 from rucket.model.region_messages import Result, SentRemoval, SentVersion
 from rucket.service.geo.delivery import MERGED, RETRY_PAUSE_S, TIMEOUT_S, deliver
@@ -50,6 +53,10 @@ _BEST_EFFORT_TIMEOUT_S: Final = 3.0
 _SKIP_UNRESPONSIVE_S: Final = 10.0
 _SLOW_LINK_BYTES_PER_S: Final = 1024 * 1024
 _POLL_PAUSE_S_MAX: Final = 1.0
+_RELAY_AFTER_S: Final = 1.0
+"""The stream of a healthy region usually delivers a version sooner, which saves a transfer."""
+
+_RELAYS_MAX: Final = 8
 _CHANGES_PER_MESSAGE: Final = 500
 _KEYS_PER_ROUND: Final = OBJECTS_PER_REQUEST_MAX // 2
 """A pull adds at most one reference for each reference that it is given."""
@@ -71,6 +78,7 @@ class KeySync:
         self._outgoing = outgoing
         self._incoming = IncomingChanges(gateway)
         self._skipped_until_s: dict[str, float] = {}
+        self._relays: set[tuple[str, Change]] = set()
         self.peers = {peer.name: peer for peer in peers}
 
     async def push(self, peer: Peer, bucket_name: str, refs: Sequence[ObjectRef]) -> None:
@@ -148,9 +156,10 @@ class KeySync:
         started_s, pause_s, with_data = clock.monotonic_s(), 0.0, False
         settled: set[ObjectRef] = set()
         missing = self._unsettled(bucket_name, refs, settled)
+        wanted: tuple[ObjectRef, ...] = ()
         while True:
             told = await self._encode(self._changes(bucket_name, refs, removals_of))
-            request = KeyRequest(told.batch, bucket_name, tuple(missing), with_data)
+            request = KeyRequest(told.batch, bucket_name, tuple(missing), with_data, wanted)
             reply = await peer.call(peer.messages, timeout_s, peer.region.read_keys, request)
             if reply is None:
                 return None
@@ -170,6 +179,8 @@ class KeySync:
                 raise StillReplicatingError(
                     f"changes to bucket {bucket_name} have not arrived from region {peer.name}"
                 )
+            if clock.monotonic_s() - started_s >= _RELAY_AFTER_S:
+                wanted = _written_elsewhere(merged, peer.name)[:_RELAYS_MAX]
             with_data = min(sizes, default=math.inf) <= SMALL_SIZE_BYTES_MAX
             if not (is_merged and reply.object_count):
                 await self._gateway.tasks.sleep(pause_s)
@@ -201,6 +212,7 @@ class KeySync:
             for ref in request.objects:
                 changes += [] if bucket is None else state_of(snapshot, bucket, ref)
                 ends.append(len(changes))
+        self._start_relays(request)
         told = await self._encode(changes, with_data=request.with_data)
         # A version without a message was replaced or is unreadable, so its key must be read again.
         sent = set(told.sources)
@@ -212,6 +224,24 @@ class KeySync:
         covered = min(next(unsent, len(changes)), told.change_count)
         home = "" if bucket is None else home_of(gateway.settings, bucket)
         return KeyReply(results, told.batch, sum(end <= covered for end in ends), home)
+
+    def _start_relays(self, request: KeyRequest) -> None:
+        """Start to transfer the wanted versions. The peer repeats its request until they arrive."""
+        peer = self.peers.get(request.batch.region)
+        if peer is None or not request.wanted:
+            return
+        for change in self._changes(request.bucket_name, request.wanted, state_of):
+            is_new = isinstance(change, VersionChange) and (peer.name, change) not in self._relays
+            if is_new and len(self._relays) < _RELAYS_MAX:
+                self._relays.add((peer.name, change))
+                self._gateway.tasks.spawn(self._relay(peer, change), "relay version")
+
+    async def _relay(self, peer: Peer, change: Change) -> None:
+        try:
+            with suppress(OperatingError):
+                await deliver(peer, self._outgoing, await self._encode([change], with_data=True))
+        finally:
+            self._relays.discard((peer.name, change))
 
     async def fetch_if_missing(self, bucket: BucketInfo, ref: ObjectRef) -> bool:
         """Fetch an object that is missing here, if a client can know of it from another region.
@@ -330,6 +360,19 @@ def _is_known(snapshot: Snapshot, change: SentChange) -> bool:
         return False
     known = find_tombstone(snapshot, change.bucket_name, change.key, change.version)
     return known is not None and known.hlc >= change.tombstone.hlc
+
+
+def _written_elsewhere(
+    merged: Sequence[tuple[SentChange, Result]], region: str
+) -> tuple[ObjectRef, ...]:
+    """Return the versions whose data is missing and that the stream of `region` will not send."""
+    return tuple(
+        ObjectRef(change.key, name_of(change.metadata))
+        for change, result in merged
+        if result is Result.WANTED
+        and isinstance(change, SentVersion)
+        and change.metadata.home_region != region
+    )
 
 
 def _versions_in(batch: Batch) -> list[ObjectRef]:

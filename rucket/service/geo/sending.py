@@ -63,10 +63,11 @@ async def send_pieces(
     other: OtherRegion,
     metadata: ObjectMetadata,
     content: Content,
+    sender: str = "",
 ) -> bytes:
     """Send the pieces of a version that the other region lacks. Return the ID of the transfer."""
     name = upload_name(metadata)
-    state = await tasks.run_blocking(other.open_upload, UploadRequest(name, metadata))
+    state = await tasks.run_blocking(other.open_upload, UploadRequest(name, metadata, sender))
     there = frozenset(state.numbers)
     for number, piece in enumerate(pieces_of(content), 1):
         if number not in there:
@@ -86,7 +87,8 @@ async def send_in_pieces(
     """
     (sent,) = version.batch.changes
     assert isinstance(sent, SentVersion), "nothing else has bytes"
-    upload_id = await send_pieces(tasks, outgoing, other, sent.metadata, version.content)
+    sender = version.batch.region
+    upload_id = await send_pieces(tasks, outgoing, other, sent.metadata, version.content, sender)
     whole = msgspec.structs.replace(sent, upload_id=upload_id)
     batch = msgspec.structs.replace(version.batch, changes=(whole,))
     answer = await tasks.run_blocking(other.tell, batch)

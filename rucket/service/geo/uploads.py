@@ -11,20 +11,12 @@ from rucket.model.records import MultipartUpload, ObjectMetadata, Part
 from rucket.model.region_messages import UploadState
 from rucket.ports.index import Table
 from rucket.service.commits import new_commit_id
-from rucket.service.geo.incoming import upload_name
+from rucket.service.geo.incoming import transfers_of, upload_name
 from rucket.service.ingest import commit_new_blobs, ingest
 from rucket.state.commands import CreateMultipartUpload, PutPart
 from rucket.state.outcomes import Committed
 from rucket.state.recount import all_rows
-from rucket.state.rows import (
-    TRANSFERS_ID,
-    bucket_prefix,
-    find_upload,
-    key_of_upload_row,
-    ordered,
-    part_number_of_row,
-    prefix_end,
-)
+from rucket.state.rows import TRANSFERS_ID, find_upload, part_number_of_row
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -37,13 +29,12 @@ if TYPE_CHECKING:
 async def open_upload(gateway: Gateway, request: UploadRequest) -> UploadState:
     """The upload of a version, and which pieces are there already."""
     name = upload_name(request.metadata)
-    prefix = bucket_prefix(TRANSFERS_ID) + ordered(name)
     with gateway.index.snapshot() as snapshot:
-        rows = snapshot.scan(Table.UPLOADS, prefix, prefix_end(prefix), 1)
-        if rows:
-            _, upload_id = key_of_upload_row(rows[0][0])
-            parts = all_rows(snapshot, Table.PARTS, upload_id)
-            return UploadState(upload_id, tuple(part_number_of_row(key) for key, _ in parts))
+        for begun in transfers_of(snapshot, name):
+            if begun.initiator_id == request.sender:
+                parts = all_rows(snapshot, Table.PARTS, begun.upload_id)
+                numbers = tuple(part_number_of_row(key) for key, _ in parts)
+                return UploadState(begun.upload_id, numbers)
     is_sealed = request.metadata.encryption is None and gateway.encryption.is_on
     template = ObjectMetadata(
         b"",
@@ -55,7 +46,7 @@ async def open_upload(gateway: Gateway, request: UploadRequest) -> UploadState:
         encryption=gateway.encryption.new_record(gateway.random) if is_sealed else None,
     )
     upload_id = new_commit_id(gateway)
-    upload = MultipartUpload(upload_id, 0, "", template)
+    upload = MultipartUpload(upload_id, 0, request.sender, template)
     outcome = await gateway.commits.commit(
         CreateMultipartUpload(upload_id, TRANSFERS_ID, name, upload)
     )

@@ -16,6 +16,7 @@ from rucket.model.errors import RegionRefusesError
 from rucket.model.key_messages import KeyReply, WriteDecision
 from rucket.model.region_messages import FORWARDED_HEADER, PATH, decode_message, encode_message
 from rucket.ports.asgi import IS_ONE_TOO_MANY
+from rucket.service.gateway import HostNames
 from rucket.service.geo.coordination import RegionCoordinator
 from rucket.service.geo.global_writes import GlobalWrites
 from rucket.service.geo.outgoing import OutgoingChanges
@@ -42,7 +43,8 @@ if TYPE_CHECKING:
     from rucket.model.key_messages import ConditionalWrite, KeyRequest
     from rucket.ports.asgi import Application, Receive, Scope, Send
     from rucket.ports.regions import ForwardedRequest
-    from rucket.service.gateway import Gateway
+    from rucket.service.encryption.object_encryption import ObjectEncryption
+    from rucket.service.gateway import Gateway, ServiceSettings
     from rucket.wire.request_observer import RequestObserver
 
 NAMES = ("ap", "eu", "us")
@@ -116,6 +118,10 @@ class _GatewayLink(Way):
 class _Region(RegionWorld):
     links: Ways
 
+    def _service_settings(self) -> ServiceSettings:
+        names = HostNames(domains=(f"{self.name}.s3.test",))
+        return replace(super()._service_settings(), host_names=names)
+
     def _make_gateway(self, process: Process, devices: Any = None) -> Gateway:
         gateway = super()._make_gateway(process, devices)
         if "gateway" not in process.name:
@@ -143,14 +149,20 @@ class CoordinatedRegions:
         outdated: the regions that reject coordination requests, as the previous release does.
     """
 
-    def __init__(self, scheduler: Scheduler) -> None:
+    def __init__(self, scheduler: Scheduler, encryption: Mapping[str, ObjectEncryption]) -> None:
         self.streams, self.links = Ways(scheduler), Ways(scheduler)
         self.links.regions = self.streams.regions
         self.outdated: set[str] = set()
         settings = WorldSettings(make_app=self._serve, gateway_count=1)
         self.regions = {
             name: _Region(
-                name, NAMES, settings, self.streams, scheduler, drift=0.0, backlog_bytes_max=1 << 30
+                name,
+                NAMES,
+                replace(settings, encryption=encryption.get(name, settings.encryption)),
+                self.streams,
+                scheduler,
+                drift=0.0,
+                backlog_bytes_max=1 << 30,
             )
             for name in NAMES
         }
@@ -271,10 +283,14 @@ def completion(etag: str) -> str:
     return f"<CompleteMultipartUpload>{part}</CompleteMultipartUpload>"
 
 
-def run_coordinated(story: Callable[[CoordinatedRegions], Awaitable[None]], seed: int = 0) -> None:
-    """Run a test in three new regions."""
+def run_coordinated(
+    story: Callable[[CoordinatedRegions], Awaitable[None]],
+    seed: int = 0,
+    encryption: Mapping[str, ObjectEncryption] | None = None,
+) -> None:
+    """Run a test in three new regions. `encryption` holds the settings of some of them."""
     scheduler = Scheduler(f"coordinated/{seed}", Trace(None))
-    regions = CoordinatedRegions(scheduler)
+    regions = CoordinatedRegions(scheduler, encryption or {})
 
     async def run() -> None:
         for region in regions.regions.values():

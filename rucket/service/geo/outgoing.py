@@ -23,7 +23,7 @@ from rucket.model.region_messages import (
     SentRemoval,
     SentVersion,
 )
-from rucket.service.geo.sent_users import sent_user
+from rucket.service.geo.sent_users import deletion_of_namesakes, sent_user
 from rucket.service.sealed_secrets import sealer_of
 from rucket.state.bucket_merging import bucket_state
 from rucket.state.changes import (
@@ -257,6 +257,8 @@ class _Found:
                     self._add(SentBucket(self._place_of(state)), source)
             case UserChange():
                 if (user := sent_user(snapshot, change)) is not None:
+                    if (deletion := deletion_of_namesakes(user)) is not None:
+                        self._add(deletion, source)
                     self._add(user, source)
                     self.size_bytes += len(msgspec.msgpack.encode(user))
             case EntityChange():

@@ -36,3 +36,18 @@ def sent_user(snapshot: Snapshot, change: UserChange) -> SentUser | None:
         facts += [each for each in DELETION.entities_of(snapshot, user_id) if each not in facts]
     changed_hlc = max([user_changed_hlc(snapshot, name), *(fact.newest_hlc for fact in facts)])
     return SentUser(name, user, changed_hlc, removed, tuple(facts))
+
+
+def deletion_of_namesakes(sent: SentUser) -> SentUser | None:
+    """The message that must precede `sent` if deleted users had the same name, or None.
+
+    A region below cluster version 4 removes a user only for a message without a record. Without
+    this message it would keep the deleted user, and rename the new user.
+    """
+    if sent.user is None:
+        return None
+    removed = {each: hlc for each, hlc in sent.removed.items() if each != sent.user.canonical_id}
+    if not removed:
+        return None
+    facts = tuple(fact for fact in sent.facts if fact.key.owner in removed)
+    return SentUser(sent.name, None, sent.changed_hlc, removed, facts)

@@ -24,7 +24,7 @@ from rucket.state.commands import PutEntities
 from rucket.state.outcomes import Rejected
 from rucket.state.rows import USER, find_user
 from rucket.state.user_facts import INACTIVE_KEY, INLINE_POLICY, POLICIES_SIZE_BYTES_MAX
-from rucket.state.user_view import is_converted
+from rucket.state.user_view import find_user_by_id, is_converted
 from tests.simulation.geo.administrators import policy
 from tests.simulation.geo.revocations import identities
 from tests.unit.service.replicating_sites import Site, Sites, settle, with_sites
@@ -313,6 +313,29 @@ async def test_a_recreated_user_inherits_nothing(sites: Sites) -> None:
         assert find_user(site.index, user.name).canonical_id == user.canonical_id  # type: ignore[union-attr]
         assert (_iam(site, team).policies, _iam(site, team).managed_policies) == ({}, ())
     _assert_same(eu, us)
+
+
+@pytest.mark.parametrize("is_changed_there", [False, True])
+@with_sites
+async def test_a_region_that_is_not_upgraded_drops_a_user_whose_name_is_in_use_again(
+    sites: Sites, *, is_changed_there: bool
+) -> None:
+    """Such a region removes a user only for a message without a record."""
+    eu, us = await sites.add("eu"), await sites.add("us", WHOLE_RECORDS)
+    team = await _create_team(eu)
+    await settle(eu, us)
+    await user_administration.delete_user(eu.gateway, team.user.name)
+    user, key_id = await _create_user(eu)
+    if is_changed_there:
+        await _change_something_else(us, team)
+
+    await settle(eu, us)
+
+    for site in (eu, us):
+        assert find_user_by_id(site.index, team.user.canonical_id) is None
+        assert (_works(site, team.key_id), _works(site, key_id)) == (False, True)
+    if not is_changed_there:
+        assert find_user(us.index, user.name) is not None
 
 
 @pytest.mark.parametrize("is_deletion_first", [True, False])

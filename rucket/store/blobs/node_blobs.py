@@ -345,6 +345,9 @@ class NodeBlobs(Blobs):
             if self._free(number) < size_bytes + COPIES_LEAVE_BYTES or number in self._full:
                 full = full or StorageFullError(f"{device.path} has no room for copies of others")
                 continue
+            # A fast peer can send more than the margin before the free space is measured again.
+            asked_s, free_bytes = self._free_bytes[number]
+            self._free_bytes[number] = (asked_s, free_bytes - size_bytes)
             try:
                 return number, write(device.blobs)
             except StorageFullError as error:

@@ -16,7 +16,7 @@ from rucket.store.blobs.blob_ids import new_file_blob_id
 from rucket.store.blobs.device_marks import DeviceMarks, Mark
 from rucket.store.blobs.device_preparation import DevicePlaces, NodeOfDevices, prepare_devices
 from rucket.store.blobs.file_blobs import FileBlobs
-from rucket.store.blobs.node_blobs import BlobDevice, NodeBlobs
+from rucket.store.blobs.node_blobs import COPIES_LEAVE_BYTES, BlobDevice, NodeBlobs
 from tests.simulator.breakable_disk import BreakableDisk, Fault
 from tests.unit.fakes import FakeClock, FakeRandom
 
@@ -380,3 +380,18 @@ def test_a_copy_is_refused_when_all_devices_have_failed(devices: Devices) -> Non
     with pytest.raises(DeviceUnavailableError, match="no device takes a replica"):
         _take_copy(blobs, new_file_blob_id(3, SystemRandom()), b"data")
     assert not blobs.accepts_copies()
+
+
+def test_a_burst_of_replicas_leaves_the_margin_for_log_and_index(devices: Devices) -> None:
+    """Replicas that arrive between two measurements of the free space count against it."""
+    size_bytes = 2 * COPIES_LEAVE_BYTES
+    devices.disk.free = dict.fromkeys(devices.paths.values(), 0)
+    devices.disk.free[devices.paths[1]] = COPIES_LEAVE_BYTES + 2 * size_bytes
+    blobs = devices.process()
+    first, second, third = (new_file_blob_id(1, SystemRandom()) for _ in range(3))
+
+    blobs.take_copy(first, size_bytes).abort()
+    blobs.take_copy(second, size_bytes).abort()
+
+    with pytest.raises(StorageFullError):
+        blobs.take_copy(third, size_bytes)

@@ -248,7 +248,9 @@ class CopiesClient(Member):
             raise self._unavailable() from error
         finally:
             self.end(connection)
-        self.keep(connection, is_free=answer.is_whole)
+        # A node that does not know a request closes the connection if it has not read the body.
+        is_refused = answer.status == HTTPStatus.METHOD_NOT_ALLOWED
+        self.keep(connection, is_free=answer.is_whole and not is_refused)
         return answer
 
     def _refusal(self, answer: HttpAnswer) -> DeviceError:

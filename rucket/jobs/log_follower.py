@@ -236,10 +236,10 @@ class LogFollower:
         """Notes the position, unless it was noted just now or nothing has happened since."""
         is_time = self._ports.clock.monotonic_s() - self._noted_at_s >= _NOTE_INTERVAL_S
         if self._unnoted_count >= RECORDS_UNNOTED_MAX or (self._unnoted_count and is_time):
-            await self._note(self._done)
+            await self._note(self._done, only_advances=True)
 
-    async def _note(self, position: StreamPosition) -> None:
-        await self._commit(position)
+    async def _note(self, position: StreamPosition, *, only_advances: bool = False) -> None:
+        await self._commit(position, only_advances=only_advances)
         self._noted = self._done = position
         self._unnoted_count = 0
         self._noted_at_s = self._ports.clock.monotonic_s()
@@ -248,10 +248,13 @@ class LogFollower:
             with suppress(OperatingError):  # the earlier release would begin a little before
                 await self._ports.tasks.run_blocking(save, self._name, number)
 
-    async def _commit(self, position: StreamPosition | None) -> None:
+    async def _commit(
+        self, position: StreamPosition | None, *, only_advances: bool = False
+    ) -> None:
         """Notes a position, or nothing. The index then shows all that was noted before."""
         commit_id = self._ports.random.token_bytes(ID_SIZE_BYTES)
-        committed(await self._ports.commits.commit(NoteStream(commit_id, self._name, position)))
+        command = NoteStream(commit_id, self._name, position, only_advances=only_advances)
+        committed(await self._ports.commits.commit(command))
 
 
 async def end_stream(name: str, index: IndexReader, commits: Commits, random: Random) -> None:

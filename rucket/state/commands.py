@@ -422,12 +422,14 @@ class NoteStream(Record, frozen=True, tag=24):
 
     Attributes:
         position: None leaves it where it is.
+        only_advances: from cluster version 4 on, a position behind the stored one is ignored.
     """
 
     commit_id: Id
     name: str
     position: StreamPosition | None
     notes: tuple[StreamNote, ...] = ()
+    only_advances: bool = False
 
 
 class EndStream(Record, frozen=True, tag=25):

@@ -8,9 +8,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from rucket.ports.index import Table
+from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import EndStream, NoteStream
 from rucket.state.outcomes import Committed, Outcome
 from rucket.state.rows import STREAM_POSITION, ordered, prefix_end, unordered
@@ -25,11 +26,13 @@ OF_OTHER_LOGS = "heard/"
 
 _STREAMS_MAX = 10_000
 
+_ADVANCES_FROM_VERSION: Final = 4
+
 
 def note_stream(command: NoteStream, hlc: int, transaction: Transaction) -> Outcome:
     """Moves the position, which may go back, and puts down the notes."""
     name = ordered(command.name)
-    if command.position is not None:
+    if command.position is not None and not _is_outdated(command, transaction):
         transaction.put(Table.STREAMS, name, STREAM_POSITION.encode(command.position))
     for note in command.notes:
         if note.value is None:
@@ -37,6 +40,19 @@ def note_stream(command: NoteStream, hlc: int, transaction: Transaction) -> Outc
         elif note.key:
             transaction.put(Table.STREAMS, name + note.key, note.value)
     return Committed(hlc)
+
+
+def _is_outdated(command: NoteStream, transaction: Transaction) -> bool:
+    """Whether a former leader, which was paused, reports progress that its successor has passed.
+
+    The log may have been trimmed up to the stored position, so the stream must not move back.
+    """
+    if not command.only_advances or cluster_version(transaction) < _ADVANCES_FROM_VERSION:
+        return False
+    stored = stream_position(transaction, command.name)
+    if stored is None or command.position is None:
+        return False
+    return command.position.sequence_number < stored.sequence_number
 
 
 def end_stream(command: EndStream, hlc: int, transaction: Transaction) -> Outcome:

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
+
 from rucket.model.records import StreamPosition
+from rucket.ports.index import Table
+from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.commands import EndStream, NoteStream, StreamNote
 from rucket.state.stream_rules import (
     end_stream,
@@ -60,3 +64,15 @@ def test_a_stream_that_has_ended_leaves_nothing():
     end_stream(EndStream(ID, "s"), 1, index)
     assert list(stream_positions(index)) == ["s2"]
     assert stream_notes(index, "s", b"", 9) == []
+
+
+@pytest.mark.parametrize(("version", "expected"), [(3, 24), (4, 61)])
+def test_late_progress_of_a_former_leader_does_not_move_a_stream_back(version, expected):
+    """Nodes of an earlier release do not know the flag, so it waits for the cluster version."""
+    index = FakeIndex()
+    index.put(Table.META, CLUSTER_VERSION, version.to_bytes(2, "big"))
+    _note(index, "events", 61)
+
+    note_stream(NoteStream(ID, "events", StreamPosition(24, 0), only_advances=True), 2, index)
+
+    assert stream_position(index, "events").sequence_number == expected

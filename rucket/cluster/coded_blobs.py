@@ -12,7 +12,6 @@ A fragment is a blob to the node that has it, under the id of the whole.
 
 from __future__ import annotations
 
-from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from typing_extensions import override
@@ -139,17 +138,6 @@ class FragmentWriters(BlobWriter):
         self._quorum.give_up()
         if self._own_writer is not None:
             self._own_writer.abort()
-
-
-def own_number(coder: Coder, own: Blobs, blob_id: BlobId) -> int | None:
-    """The number of the fragment that this node has; None if it has none that can be read. Blocks.
-
-    Raises:
-        DeviceError: its device can't be read now.
-    """
-    with suppress(FileNotFoundError, CorruptionError), closing(own.open(blob_id)) as reader:
-        return coder.look_at(reader.read(0, HEADER_SIZE_BYTES)).number
-    return None
 
 
 class _Asked(NamedTuple):

@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.cluster.coded_blobs import own_number
-from rucket.cluster.erasure import Profile, coder_for
+from rucket.cluster.census import stored_number
 from rucket.cluster.replicated_blobs import Level, Redundancy
 from rucket.model.errors import CorruptionError, DeviceUnavailableError, WriteQuorumError
 from rucket.runtime.system import SystemClock
@@ -24,7 +23,6 @@ if TYPE_CHECKING:
 
 CLOCK = SystemClock()
 MIB = 1024 * 1024
-CODER = coder_for(Profile(3, 2))
 
 
 @pytest.fixture
@@ -45,7 +43,7 @@ def _eventually(is_so: Callable[[], bool]) -> None:
 
 
 def _numbers(made: Cluster, blob_id: BlobId) -> list[int | None]:
-    return [own_number(CODER, node.own, blob_id) for node in made.nodes]
+    return [stored_number(node.own, blob_id) for node in made.nodes]
 
 
 def _spread(made: Cluster, data: bytes) -> BlobId:

@@ -48,7 +48,8 @@ class Nodes:
     def place(self, count: int, rule: Rule) -> None:
         nodes = [ClusterNode(f"node-{n}", "", f"zone={'abc'[n % 3]}") for n in range(count)]
         for members in self.cluster.members:
-            members.update(nodes, Policy(rule, 3, is_nested=True))
+            for unused in members.update(nodes, Policy(rule, 3, is_nested=True)):
+                unused.close()
 
     def numbers(self, blob_id: BlobId) -> list[int]:
         found = (stored_number(node.own, blob_id) for node in self.cluster.nodes)

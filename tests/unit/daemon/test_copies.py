@@ -22,6 +22,7 @@ from rucket.runtime.system_threads import SystemThreads
 from rucket.store.index.row_stamps import SIZE_BYTES, RowStamps
 from rucket.store.index.sqlite_index import SqliteIndexReader
 from tests.unit.cluster.loopback_cluster import HOST, read, write
+from tests.unit.cluster_fakes import FakeCluster, gateway_of
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -67,7 +68,10 @@ def test_members_keep_and_answer_each_other(tmp_path: Path) -> None:
             for each in (here, there)
         )
         identity = identity_of(there.cluster, SystemClock())
-        service = await serve_copies(there, others, build_leases(there), identity.server, None)
+        gateway = gateway_of(FakeCluster())
+        service = await serve_copies(
+            there, others, build_leases(there), identity.server, None, gateway
+        )
         index = SqliteIndexReader(DataDirectory(str(here.storage.data_dir), OsDisk()).index)
         cluster = connect_cluster(here.cluster, index)
         assert cluster is not None

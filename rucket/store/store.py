@@ -166,6 +166,9 @@ class Store:
         with self._index.transaction() as transaction:
             source.fill(transaction, extent)
             position, _ = applied_position(transaction)
+        # New records reuse the lost sequence numbers. If another power cut restored the old index,
+        # that index would no longer be ahead of the log, so nothing would notice that it is wrong.
+        self._index.sync()
         return position
 
     def _refuse_lost_records(self, applied: int, acknowledged: int) -> None:

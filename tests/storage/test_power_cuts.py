@@ -54,6 +54,18 @@ def test_every_cut_leaves_what_was_promised(workload: Workload) -> None:
     assert search.state_count > search.cut_count
 
 
+def test_an_index_that_was_ahead_of_the_log_does_not_return_after_a_second_cut() -> None:
+    """By then new records have the lost sequence numbers, so recovery could not detect it."""
+    workload = WORKLOADS["never, rotation"]
+    few = Thoroughness(single_sectors=False, mixture_count=0, every_commit=False)
+    plan = Plan(few, kills=False, second_cut_rate=1.0, second_cut=few)
+    search = Search(Wiring(), workload.layout, plan)
+
+    search.go_through(workload.record())
+
+    assert search.state_count > search.cut_count
+
+
 def test_every_kind_of_operation_is_cut() -> None:
     """No method of the `Disk` port that changes the device is left out by the workloads."""
     done = {

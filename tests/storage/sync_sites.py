@@ -38,15 +38,19 @@ class Site:
         return f"{self.function}:{self.call}"
 
 
+REPEATED_COPY = "rucket.store.blobs.file_blobs._sync_if_intact"
+"""Only a replica that arrives twice reaches this sync. `test_copy_cuts` has its mutant."""
+
+
 def sites_in_source(*places: str) -> list[Site]:
-    """The syncs in modules of the product."""
+    """The syncs in modules of the product, except `REPEATED_COPY`."""
     found: list[Site] = []
     for place in places:
         path = _PRODUCT / place
         for source in sorted(path.rglob("*.py")) if path.is_dir() else [path]:
             module = ".".join(source.relative_to(_PRODUCT.parent).with_suffix("").parts)
             found.extend(_calls(ast.parse(source.read_text()), module, ""))
-    return sorted(found)
+    return sorted(site for site in found if site.function != REPEATED_COPY)
 
 
 def _calls(tree: ast.AST, module: str, inside: str) -> Iterator[Site]:

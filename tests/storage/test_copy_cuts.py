@@ -14,7 +14,7 @@ from tests.simulator.process import SimulatedRandom
 from tests.storage.images import Camera, Image, blank_image, restore
 from tests.storage.power_cuts import LostError
 from tests.storage.survivors import Thoroughness, after_power_cut
-from tests.storage.sync_sites import Site, SyncWatcher, sites_in_source
+from tests.storage.sync_sites import REPEATED_COPY, Site, SyncWatcher, sites_in_source
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -149,6 +149,33 @@ def test_a_copy_stays_when_the_one_that_comes_again_fails() -> None:
         write_copies(failing_disk, failing, list(bodies.items()))
 
     _check(files, bodies, "after the failure")
+
+
+def _repeat_unsynced_copy(is_skipped: Callable[[Site], bool]) -> None:
+    """The first file is intact but was never synced, as after its writer was killed."""
+    machine, index_file = restore(blank_image(("/", _DEVICE)), "unsynced")
+    _, files = _files(machine, lambda each: each)
+    files.prepare()
+    bodies = {new_file_blob_id(1, files._random): b"x" * 5000}
+    for skips in (lambda site: site.call == "sync_data", is_skipped):
+
+        def decide(called: Site, call: Callable[[], None], skips=skips) -> None:
+            if not skips(called):
+                call()
+
+        disk, taking = _files(machine, lambda each, decide=decide: SyncWatcher(each, decide))
+        write_copies(disk, taking, list(bodies.items()))
+
+    for survivor in after_power_cut(Camera(machine, index_file).take(), _THOROUGHNESS, 0):
+        after, _ = restore(survivor.image, "look")
+        _check(_files(after, lambda each: each)[1], bodies, survivor.label)
+
+
+def test_an_intact_file_that_is_kept_is_synced() -> None:
+    """The sender counts the copy as durable. Without that sync, a power cut loses it."""
+    _repeat_unsynced_copy(lambda _: False)
+    with pytest.raises(LostError):
+        _repeat_unsynced_copy(lambda site: site.function == REPEATED_COPY)
 
 
 @pytest.mark.parametrize("site", sites_in_source("store/blobs/copy_batch.py"), ids=str)

@@ -17,7 +17,7 @@ from tests.server_process import ROOT, RucketProcess, free_ports
 from tests.trace_collector import Span, TraceCollector
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
     from pathlib import Path
 
     from tests.toml_text import Toml
@@ -183,17 +183,12 @@ def test_a_request_that_another_region_answers_is_one_trace(
         options = ("--consistency", "Global", "--reads", "HomeRegion")
         placed = pair.geo_command(NAMES[0], "bucket", "near", *options)
         await_that(lambda: pair.geo_command(NAMES[1], "bucket", "near") == placed, "it is known")
-        written, read = os.urandom(16).hex(), os.urandom(16).hex()
-        _trace(us, written)
-        us.put_object(Bucket="near", Key="key", Body=b"x")
-        us = pair.client(NAMES[1])
-        _trace(us, read)
-        us.get_object(Bucket="near", Key="key")
+        eu.put_object(Bucket="near", Key="of-the-home", Body=b"x")
 
-        for trace_id, call, answer in (
-            (written, "ask region", "answer region"),
-            (read, "forward", "GetObject"),
-        ):
+        def is_traced(request: Callable[[Any], object], call: str, answer: str) -> bool:
+            client, trace_id = pair.client(NAMES[1]), os.urandom(16).hex()
+            _trace(client, trace_id)
+            request(client)
             spans = collector.await_spans(
                 trace_id,
                 lambda spans: (
@@ -201,9 +196,22 @@ def test_a_request_that_another_region_answers_is_one_trace(
                     and _has_parents(spans)
                 ),
             )
-            asked = next(span for span in spans if span.name == call)
-            [answered] = _below(spans, asked)
-            assert (answered.name, answered.maker["cloud.region"]) == (answer, NAMES[0])
+            return any(
+                [(each.name, each.maker["cloud.region"]) for each in _below(spans, span)]
+                == [(answer, NAMES[0])]
+                for span in spans
+                if span.name == call
+            )
+
+        def put(client: Any) -> None:
+            client.put_object(Bucket="near", Key="key", Body=b"x")
+
+        def get(client: Any) -> None:
+            client.get_object(Bucket="near", Key="of-the-home")
+
+        assert is_traced(put, "ask region", "answer region")
+        # Until the home region has confirmed the bucket's settings, the key is fetched instead.
+        await_that(lambda: is_traced(get, "forward", "GetObject"), "a read is forwarded")
 
 
 def test_replicas_for_another_store_are_traced_there(

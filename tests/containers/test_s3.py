@@ -10,6 +10,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from rucket_platform.containers import RucketContainer
+from tests.functional.test_cluster import await_that
 
 _MEBIBYTE = 1024 * 1024
 
@@ -89,7 +90,11 @@ def test_wrong_keys_are_refused(rucket: RucketContainer) -> None:
 
 def test_metrics_are_published(rucket: RucketContainer) -> None:
     """The second port serves what Prometheus scrapes."""
-    with urllib.request.urlopen(rucket.get_config().metrics, timeout=10) as answer:
-        text = answer.read().decode()
+    with closing(rucket.get_client()) as client:
+        client.list_buckets()
 
-    assert "rucket_requests_total" in text
+    def has_counted_requests() -> bool:
+        with urllib.request.urlopen(rucket.get_config().metrics, timeout=10) as answer:
+            return "rucket_requests_total" in answer.read().decode()
+
+    await_that(has_counted_requests, "requests are counted, which happens once a second")

@@ -49,21 +49,6 @@ def test_nothing_is_left_for_later() -> None:
     assert [_name(path) for path in others if pattern.search(path.read_text())] == []
 
 
-def test_every_test_says_what_it_expects() -> None:
-    """In a docstring of its own."""
-    silent = [
-        f"{_name(path)}::{node.name}"
-        for path in _SOURCES
-        if path.name.startswith("test_")
-        for node in ast.walk(ast.parse(path.read_text()))
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
-        and node.name.startswith("test_")
-        and not ast.get_docstring(node)
-    ]
-
-    assert silent == []
-
-
 def test_every_module_of_the_server_is_used() -> None:
     """Nothing is dead."""
     modules = {

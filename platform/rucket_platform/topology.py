@@ -7,17 +7,20 @@ reads one from a stack file and writes a node's `rucket.toml` from it.
 from __future__ import annotations
 
 import ipaddress
+import posixpath
 import re
 from dataclasses import dataclass, field
 from enum import StrEnum
+from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any, TypeAlias
+from urllib.parse import urlsplit
 
 from rucket_platform.errors import TopologyError
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping
 
-SettingValue: TypeAlias = str | int | float | bool | list[str]
+SettingValue: TypeAlias = str | int | float | bool | list[str] | list[dict[str, Any]]
 """A value of the server's `rucket.toml`."""
 
 DEFAULT_ACCESS_KEY_ID = "rucket"
@@ -32,7 +35,11 @@ _PATHS = (
 MEMBER_COUNT_MIN = 3
 """The least nodes of a cluster: fewer survive no loss."""
 
+DATA_DIRECTORY = "/var/lib/rucket"
+"""The directory on a host that relative device paths start from."""
+
 _PORT_MAX = 65535
+_CONTROL_CHARACTER = re.compile("[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 
 # What OpenSSH takes as a name, and never as an option or a command.
 _ADDRESS = re.compile(r"[A-Za-z0-9:][A-Za-z0-9.:_%-]*")
@@ -78,10 +85,23 @@ class Device:
     """A place where a node keeps data.
 
     Attributes:
-        path: A directory; relative paths lie in the node's own directory.
+        path: A directory. A relative path starts from the node's own directory.
+        weight: Its share of new blobs relative to the other devices, or None for the default.
+        storage_classes: The storage classes that it stores. Empty for all that no device lists.
+        draining: Whether the node moves this device's blobs to its other devices.
+        allow_root_disk: Whether the directory may be on the host's root file system.
     """
 
     path: str = "data"
+    weight: float | None = None
+    storage_classes: tuple[str, ...] = ()
+    draining: bool = False
+    allow_root_disk: bool = False
+
+    @property
+    def path_on_host(self) -> str:
+        """The absolute path of the directory on a host."""
+        return posixpath.join(DATA_DIRECTORY, self.path)
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,12 +147,13 @@ class Node:
         name: Unique within the region.
         port: S3 and admin API.
         metrics_port: `/metrics`.
-        devices: Where its data lies.
+        devices: Where it stores data. The first is the data directory, which holds the metadata.
         cluster_port: Where the other nodes of its cluster reach it, here and at the port above;
             None for the first one above its other ports.
         geo_port: Where the nodes of other regions reach it, if regions replicate; None for the
             first one above all others.
         host: The name of the host that it runs on; None for this machine.
+        settings: Its own sections of `rucket.toml`. `Region.settings_of` merges them.
     """
 
     name: str
@@ -142,6 +163,7 @@ class Node:
     cluster_port: int | None = None
     geo_port: int | None = None
     host: str | None = None
+    settings: Mapping[str, Mapping[str, SettingValue]] = field(default_factory=dict, hash=False)
 
     @property
     def port_for_regions(self) -> int:
@@ -263,6 +285,13 @@ class Region:
         """Whether its nodes are several, and know each other."""
         return len(self.nodes) > 1
 
+    def settings_of(self, node: Node) -> dict[str, dict[str, SettingValue]]:
+        """Return the region's settings, overridden key by key with the node's own."""
+        return {
+            section: {**self.settings.get(section, {}), **node.settings.get(section, {})}
+            for section in sorted({*self.settings, *node.settings})
+        }
+
 
 @dataclass(frozen=True, slots=True)
 class Tls:
@@ -291,12 +320,14 @@ class Monitoring:
         grafana_port: Of Grafana.
         retention: How long metrics are kept, as Prometheus writes it.
         host: The name of the host that they run on; None for this machine.
+        alertmanagers: The URLs of the Alertmanagers that Prometheus sends alerts to.
     """
 
     port: int = 9090
     grafana_port: int = 3000
     retention: str = "15d"
     host: str | None = None
+    alertmanagers: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -316,6 +347,7 @@ class Topology:
         hosts: The machines that nodes run on, each one node; none for this machine.
         tls: How clients know the nodes; None for plain HTTP.
         monitoring: What watches them; None for nothing.
+        destroy_data: The names of the regions whose last copy of data a change may remove.
     """
 
     regions: tuple[Region, ...]
@@ -329,6 +361,7 @@ class Topology:
     hosts: tuple[Host, ...] = ()
     tls: Tls | None = None
     monitoring: Monitoring | None = None
+    destroy_data: tuple[str, ...] = ()
 
     @property
     def has_pods(self) -> bool:
@@ -386,6 +419,8 @@ def validate(topology: Topology) -> None:
     _check_unique([region.name for region in topology.regions], "regions", "name")
     for position, region in enumerate(topology.regions):
         _check_region(region, f"regions[{position}]", loopback=is_loopback(topology.bind))
+    for position, name in enumerate(topology.destroy_data):
+        _check_name(name, f"destroy_data[{position}]")
     if topology.replicate:
         _check_replication(topology)
     _check_endpoint(topology)
@@ -427,14 +462,72 @@ def _check_region(region: Region, path: str, *, loopback: bool) -> None:
         _check_node(node, f"{path}.nodes[{position}]", has_members=region.has_members)
     if region.credentials is not None:
         _check_credentials(region.credentials, f"{path}.credentials", loopback=loopback)
-    for key in ("tls_cert", "tls_key"):
-        if key in region.settings.get("server", {}):
+    for place, section, key, value in _settings_in(region, path):
+        if section == "server" and key in ("tls_cert", "tls_key"):
             raise TopologyError(
-                f"{path}.settings.server.{key}",
-                "is set by tls of the whole stack, which also says what vouches for it",
+                place, "is set by tls of the whole stack, which also says what vouches for it"
             )
+        if key.endswith("_file") or (section, key) == ("backup", "target"):
+            _check_path(str(value), place)
     _check_buckets(region, path)
     _check_users(region, path)
+
+
+def _settings_in(region: Region, path: str) -> Iterator[tuple[str, str, str, SettingValue]]:
+    """Yield the path, section, key and value of each setting of a region and of its nodes."""
+    owners = {path: region.settings}
+    owners |= {f"{path}.nodes[{index}]": node.settings for index, node in enumerate(region.nodes)}
+    for owner, settings in owners.items():
+        for section, values in settings.items():
+            for key, value in values.items():
+                yield f"{owner}.settings.{section}.{key}", section, key, value
+
+
+def _check_path(text: str, path: str) -> None:
+    if _CONTROL_CHARACTER.search(text):
+        raise TopologyError(
+            path, f"{text!r} contains a control character, such as a line break; remove it"
+        )
+
+
+def _check_devices(node: Node, path: str) -> None:
+    if not node.devices or (len(node.devices) > 1 and node.host is None):
+        raise TopologyError(
+            path,
+            f"{len(node.devices)} devices declared; declare one, the node's data directory. "
+            "Only a node on a host can have more",
+        )
+    directories: list[PurePosixPath] = []
+    for position, device in enumerate(node.devices):
+        place = f"{path}[{position}].path"
+        if not device.path:
+            raise TopologyError(place, "must not be empty")
+        _check_path(device.path, place)
+        if node.host is None and device != Device(device.path):
+            raise TopologyError(f"{path}[{position}]", "takes only a path, except on a host")
+        directory = PurePosixPath(posixpath.normpath(device.path_on_host))
+        for index, other in enumerate(directories):
+            if directory.is_relative_to(other) or other.is_relative_to(directory):
+                raise TopologyError(
+                    place, f"{device.path!r} overlaps {path}[{index}]; use separate directories"
+                )
+        directories.append(directory)
+    if all(device.draining or device.weight == 0 for device in node.devices):
+        raise TopologyError(
+            path, "all devices are draining or have weight 0; leave one that accepts new data"
+        )
+
+
+def _check_alertmanager(url: str, path: str) -> None:
+    try:
+        parts = urlsplit(url)
+        is_valid = parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0
+    except ValueError:
+        is_valid = False
+    if "@" in url:
+        raise TopologyError(path, "must not contain a user name or password")
+    if not is_valid or re.search(r"[^!-~]|[?#]", url):
+        raise TopologyError(path, f"{url!r} is not a URL such as http://alerts.example.com:9093")
 
 
 def _check_replication(topology: Topology) -> None:
@@ -455,9 +548,9 @@ def _check_replication(topology: Topology) -> None:
                 "regions that replicate have the same root credentials; "
                 "leave them out to have some generated",
             )
-        for key in _GEO_SETTINGS:
-            if key in region.settings.get("geo", {}):
-                raise TopologyError(f"{path}.settings.geo.{key}", "is set by replicate")
+        for place, section, key, _ in _settings_in(region, path):
+            if section == "geo" and key in _GEO_SETTINGS:
+                raise TopologyError(place, "is set by replicate")
 
 
 def _check_endpoint(topology: Topology) -> None:
@@ -489,14 +582,7 @@ def _check_node(node: Node, path: str, *, has_members: bool) -> None:
             f"{path}.cluster_port",
             f"{node.cluster_ports[0]} is not a port with one above it (1 to {_PORT_MAX - 1})",
         )
-    if len(node.devices) != 1:
-        raise TopologyError(
-            f"{path}.devices",
-            f"{len(node.devices)} devices declared, but this is where a node's data directory is; "
-            f"declare one",
-        )
-    if not node.devices[0].path:
-        raise TopologyError(f"{path}.devices[0].path", "must not be empty")
+    _check_devices(node, f"{path}.devices")
 
 
 def _check_credentials(credentials: Credentials, path: str, *, loopback: bool) -> None:
@@ -519,10 +605,10 @@ def _check_containers(topology: Topology) -> None:
                 "a container's server can't tell who reaches it and refuses the default "
                 "credentials; leave them out to have some generated",
             )
-        for section, key in _PATHS:
-            if key in region.settings.get(section, {}):
+        for place, section, key, _ in _settings_in(region, path):
+            if (section, key) in _PATHS:
                 raise TopologyError(
-                    f"{path}.settings.{section}.{key}",
+                    place,
                     "names a file of this machine, which a container doesn't see; "
                     "run this region's nodes as processes",
                 )
@@ -602,6 +688,8 @@ def _check_monitoring(topology: Topology) -> None:
         raise TopologyError(
             "monitoring.retention", f"{monitoring.retention!r} is no time such as 15d or 12h"
         )
+    for position, url in enumerate(monitoring.alertmanagers):
+        _check_alertmanager(url, f"monitoring.alertmanagers[{position}]")
     if monitoring.host is None:
         return
     if not topology.hosts:

@@ -186,9 +186,7 @@ class Region(pulumi.ComponentResource):
     def _sections(self, node: topology.Node) -> dict[str, pulumi.Input[dict[str, Any]]]:
         """The declared settings and, where it has any, who its proxies, members and regions are."""
         region = self._args.region
-        sections: dict[str, pulumi.Input[dict[str, Any]]] = {
-            key: dict(value) for key, value in region.settings.items()
-        }
+        sections: dict[str, pulumi.Input[dict[str, Any]]] = dict(region.settings_of(node))
         if self._args.proxies is not None:
             sections[SERVER] = merged_tables(sections.get(SERVER, {}), self._args.proxies)
         if region.has_members:

@@ -88,11 +88,14 @@ def _key(key: str) -> str:
     return key if _BARE_KEY.fullmatch(key) else _text(key)
 
 
-def _value(value: SettingValue) -> str:
+def _value(value: SettingValue | dict[str, Any]) -> str:
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, list):
-        return "[" + ", ".join(_text(item) for item in value) + "]"
+        return "[" + ", ".join(_value(item) for item in value) + "]"
+    if isinstance(value, dict):
+        entries = (f"{_key(key)} = {_value(item)}" for key, item in sorted(value.items()))
+        return "{" + ", ".join(entries) + "}"
     if isinstance(value, str):
         return _text(value)
     return repr(value)

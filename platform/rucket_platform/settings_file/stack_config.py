@@ -192,6 +192,7 @@ def read_topology(config: object) -> Topology:
         hosts=hosts,
         tls=_tls(table),
         monitoring=_monitoring(table),
+        destroy_data=_texts(table, "destroy_data"),
     )
     table.finish()
     validate(topology)
@@ -314,6 +315,7 @@ def _monitoring(table: _Table) -> Monitoring | None:
         grafana_port=part.integer("grafana_port", usual.grafana_port),
         retention=part.text("retention", usual.retention),
         host=part.optional_text("host"),
+        alertmanagers=_texts(part, "alertmanagers"),
     )
     part.finish()
     return monitoring
@@ -376,7 +378,7 @@ def _pods(table: _Table, substrate: str) -> Pods | None:
 def _node(table: _Table) -> Node:
     # Nodes of one machine share its ports; a host has but one node.
     host = table.optional_text("host")
-    devices = _parts(table, "devices", lambda part: Device(part.text("path")))
+    devices = _parts(table, "devices", _device)
     return Node(
         name=table.text("name"),
         port=table.integer("port", 9000 if host else None),
@@ -385,6 +387,17 @@ def _node(table: _Table) -> Node:
         cluster_port=table.optional_integer("cluster_port"),
         geo_port=table.optional_integer("geo_port"),
         host=host,
+        settings=_settings(table.take("settings"), table.at("settings")),
+    )
+
+
+def _device(table: _Table) -> Device:
+    return Device(
+        path=table.text("path"),
+        weight=None if table.take("weight") is None else table.number("weight", 1),
+        storage_classes=_texts(table, "storage_classes"),
+        draining=table.flag("draining"),
+        allow_root_disk=table.flag("allow_root_disk"),
     )
 
 

@@ -1,0 +1,33 @@
+"""Builds `storage.devices` of `rucket.toml` from the devices of a node on a host."""
+
+from __future__ import annotations
+
+import posixpath
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from rucket_platform.topology import Device, Node
+
+
+def device_settings(node: Node) -> dict[str, list[dict[str, Any]]]:
+    """Return the keys to add to the node's `[storage]` section.
+
+    The first device is the data directory. The server keeps that device's blobs in `blobs`, and
+    writes new ones there only if the directory is listed too. A single device without options
+    needs no list.
+    """
+    first, *others = node.devices
+    devices = [_table(first, posixpath.join(first.path_on_host, "blobs"))]
+    devices += [_table(device, device.path_on_host) for device in others]
+    return {"devices": devices} if others or len(devices[0]) > 1 else {}
+
+
+def _table(device: Device, path: str) -> dict[str, Any]:
+    table: dict[str, Any] = {"path": path}
+    if device.weight is not None:
+        table["weight"] = device.weight
+    if device.storage_classes:
+        table["storage_classes"] = list(device.storage_classes)
+    if device.draining:
+        table["draining"] = True
+    return table

@@ -34,7 +34,7 @@ def save_images(directory: Path) -> None:
     """Write the images to `directory`; nodes load each `NAME.image` at their first start."""
     context = REPOSITORY / "dist" / "kubernetes"  # where dependencies stay for the next run
     context.mkdir(parents=True, exist_ok=True)
-    plan = ContextPlan(REPOSITORY, context, architecture(), python_of_system())
+    plan = ContextPlan(context, architecture(), python_of_system())
     base, own = directory / "base.tar", directory / "rucket.tar"
     with locked(context):
         lay_out(plan, lambda _: None)

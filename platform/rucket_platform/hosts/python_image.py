@@ -14,12 +14,13 @@ from docker.errors import DockerException, ImageNotFound
 
 from rucket_platform.clients.container_engine import connect_engine
 from rucket_platform.errors import EngineUnavailable, SubstrateError
+from rucket_platform.installation import user_cache
+from rucket_platform.invocation import command
 
 IMAGE = "RUCKET_PYTHON_IMAGE"
 """Names another image, or the file that `docker save` or `podman save` has made of one."""
 
 _DEFAULT = "python:3.11-slim"
-_ARCHIVES = Path(__file__).resolve().parents[3] / "dist" / "python-images"
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 _LOCK = threading.Lock()  # hosts that lack it ask for it at once
 
@@ -44,7 +45,8 @@ def image_archive(machine: str) -> Path:
         raise SubstrateError(
             f"hosts without Python 3.11 need the image {name}, which can't be got here: {error}\n  "
             f"Save it on another machine (docker pull --platform linux/{architecture} {name}; "
-            f"docker save -o python.tar {name}), and name the file: {IMAGE}=$PWD/python.tar make up"
+            f"docker save -o python.tar {name}), and name the file: "
+            f"{IMAGE}=$PWD/python.tar {command('up')}"
         ) from error
 
 
@@ -57,7 +59,7 @@ def _saved(name: str, architecture: str) -> Path:
             image = None
         if image is None or image.attrs["Architecture"] != architecture:
             image = client.images.pull(name, platform=f"linux/{architecture}")
-        archive = _ARCHIVES / f"{str(image.id).partition(':')[2]}.tar"
+        archive = user_cache() / "python-images" / f"{str(image.id).partition(':')[2]}.tar"
         if not archive.exists():
             archive.parent.mkdir(parents=True, exist_ok=True)
             with NamedTemporaryFile(dir=archive.parent, delete=False) as draft:

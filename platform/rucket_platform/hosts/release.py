@@ -1,14 +1,14 @@
 """Rucket as it is copied to hosts: one archive for each Python version and architecture.
 
 ```
-<repository>/dist/releases/
+~/.cache/rucket/releases/
 ├── dependencies-<digest>/    kept until the lock changes
 └── <release>/cp311-x86_64.tar.gz
     bin/rucket, bin/rucket-front    without their first line, which names the host's Python
     app/, site/   Rucket with its front, and what both depend on
 ```
-A release is called by its version and a digest of all that it is made from, so that colleagues who
-have the same commit mean the same one.
+A release is named after its version and a digest of its contents. A checkout and a wheel of the
+same commit therefore deploy the same release.
 """
 
 from __future__ import annotations
@@ -18,17 +18,26 @@ import shutil
 import sys
 import tarfile
 import tempfile
-import tomllib
+import time
 from pathlib import Path
 
-from rucket_platform.image.packages import compile_folder, install_dependencies, install_rucket
+from rucket_platform.image.packages import (
+    compile_folder,
+    install_dependencies,
+    install_rucket,
+    public_mode,
+    server_files,
+)
+from rucket_platform.installation import user_cache
+from rucket_platform.resources import package_directory, product_version, resource
 from rucket_platform.substrates.turns import locked
 
 RELEASE = "RUCKET_RELEASE"
-"""Names a release that hosts have already, to be run in place of this checkout."""
+"""Names a release that hosts have already, to be run instead of the installed one."""
 
-_REPOSITORY = Path(__file__).resolve().parents[3]
+_UNUSED_ARCHIVE_LIFETIME_S = 3600
 _DIGEST_LENGTH = 10
+_LOCK = "locks/server.txt"
 _LAUNCHER = '''"""A command of this release."""
 
 import sys
@@ -47,20 +56,17 @@ _FRONT = ("__init__.py", "errors.py", "command_line.py", "clients/health.py", "f
 
 
 def release_name() -> str:
-    """What the release of this checkout is called."""
-    project = _REPOSITORY / "pyproject.toml"
-    lock = _REPOSITORY / "platform" / "locks" / "server.txt"
-    sources = sorted(
-        path
-        for path in (_REPOSITORY / "rucket").rglob("*")
-        if path.is_file() and "__pycache__" not in path.parts
-    )
+    """Return the name of the release that this installation deploys."""
+    inputs = {
+        "lock": resource(_LOCK),
+        "builder": package_directory() / "hosts" / "release.py",
+        **server_files(),
+        **_front_modules(),
+    }
     content = hashlib.sha256()
-    for path in (project, lock, Path(__file__), *sources, *_front_modules()):
-        name = path.name if path == Path(__file__) else str(path.relative_to(_REPOSITORY))
+    for name, path in sorted(inputs.items()):
         content.update(f"{name} {hashlib.sha256(path.read_bytes()).hexdigest()}\n".encode())
-    version = tomllib.loads(project.read_text(encoding="utf-8"))["project"]["version"]
-    return f"{version}-{content.hexdigest()[:_DIGEST_LENGTH]}"
+    return f"{product_version()}-{content.hexdigest()[:_DIGEST_LENGTH]}"
 
 
 def build_archive(release: str, machine: str, python_version: tuple[int, int]) -> Path:
@@ -74,17 +80,18 @@ def build_archive(release: str, machine: str, python_version: tuple[int, int]) -
     Raises:
         ImageError: Something can't be installed; carries the installer's last words.
     """
-    releases = _REPOSITORY / "dist" / "releases"
+    releases = user_cache() / "releases"
     archive = releases / release / f"cp{python_version[0]}{python_version[1]}-{machine}.tar.gz"
     releases.mkdir(parents=True, exist_ok=True)
-    with locked(releases):  # other stacks of this checkout build there, too
+    with locked(releases):  # all projects of this user share the directory
         if not archive.exists():
             _build(archive, machine, python_version)
+        archive.parent.touch()
+        _remove_unused(releases)
     return archive
 
 
 def _build(archive: Path, machine: str, python_version: tuple[int, int]) -> None:
-    """Make the archive, and remove those of other releases."""
     releases, release = archive.parents[1], archive.parent.name
     archive.parent.mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory(dir=releases, prefix="building-") as draft:
@@ -93,7 +100,7 @@ def _build(archive: Path, machine: str, python_version: tuple[int, int]) -> None
         for name, module in _PROGRAMS.items():
             (folder / "bin" / name).write_text(_LAUNCHER.replace("{module}", module))
         dependencies = _dependencies(Path(draft), machine, python_version)
-        install_rucket(_REPOSITORY, folder / "app")
+        install_rucket(folder / "app")
         install_front(folder / "app")
         compile_folder(folder / "app", python_version, f"/opt/rucket/{release}/app")
         packed = Path(draft) / "archive"
@@ -101,28 +108,31 @@ def _build(archive: Path, machine: str, python_version: tuple[int, int]) -> None
             file.add(folder, arcname=".", filter=_owned_by_root)
             file.add(dependencies, arcname="site", filter=_owned_by_root)
         packed.replace(archive)
-    for other in releases.glob("*/*.tar.gz"):
-        if other.parent != archive.parent:
-            shutil.rmtree(other.parent, ignore_errors=True)
+
+
+def _remove_unused(releases: Path) -> None:
+    """Remove old archives. Another project may still be uploading a recently used archive."""
+    for folder in {archive.parent for archive in releases.glob("*/*.tar.gz")}:
+        if time.time() - folder.stat().st_mtime > _UNUSED_ARCHIVE_LIFETIME_S:
+            shutil.rmtree(folder, ignore_errors=True)
 
 
 def install_front(app: Path) -> None:
-    """Lay the front into `app`."""
-    package = Path(__file__).parents[1]
-    for module in _front_modules():
-        place = app / package.name / module.relative_to(package)
-        place.parent.mkdir(parents=True, exist_ok=True)
-        shutil.copyfile(module, place)
+    """Copy the modules of the load balancer into `app`."""
+    for name, module in _front_modules().items():
+        (app / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(module, app / name)
 
 
-def _front_modules() -> list[Path]:
-    package = Path(__file__).parents[1]
-    return sorted(path for pattern in _FRONT for path in package.glob(pattern))
+def _front_modules() -> dict[str, Path]:
+    package = package_directory()
+    modules = (path for pattern in _FRONT for path in package.glob(pattern))
+    return {str(path.relative_to(package.parent)): path for path in modules}
 
 
 def _dependencies(draft: Path, machine: str, python_version: tuple[int, int]) -> Path:
     """The folder with what Rucket depends on; it is made if it isn't there yet."""
-    lock = _REPOSITORY / "platform" / "locks" / "server.txt"
+    lock = resource(_LOCK)
     wanted = f"{machine} {python_version} {sys.version_info[:2]}\n{lock.read_text()}"
     name = f"dependencies-{hashlib.sha256(wanted.encode()).hexdigest()[:_DIGEST_LENGTH]}"
     folder = draft.parent / name
@@ -135,6 +145,7 @@ def _dependencies(draft: Path, machine: str, python_version: tuple[int, int]) ->
 
 
 def _owned_by_root(entry: tarfile.TarInfo) -> tarfile.TarInfo:
+    entry.mode = public_mode(entry.mode)
     entry.uid = entry.gid = 0
     entry.uname = entry.gname = "root"
     return entry

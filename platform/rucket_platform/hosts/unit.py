@@ -5,8 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 from rucket_platform.hosts.agent import SERVICE, container_lines
+from rucket_platform.resources import resource
 
-_UNIT = Path(__file__).parents[2] / "systemd" / "rucket.service"
+_UNIT = resource("systemd/rucket.service")
 _PROGRAM = "/opt/rucket/bin/rucket"
 _STATE_DIRECTORY = "/var/lib/rucket"
 _AFTER = "After=network-online.target"

@@ -1,11 +1,13 @@
-"""`python -m rucket_platform.image`: build the image, as `make image` does."""
+"""Build Rucket's container image from the installed package."""
 
 from __future__ import annotations
 
 import argparse
+import json
 import platform
 import subprocess
 import sys
+from importlib.metadata import distribution
 from pathlib import Path
 
 from rich.console import Console
@@ -14,9 +16,11 @@ from rucket_platform.clients.container_engine import connect_engine
 from rucket_platform.errors import PlatformError
 from rucket_platform.image.build import BuiltImage, ImagePlan, build
 from rucket_platform.image.context import ARCHITECTURES, ContextPlan, lay_out
+from rucket_platform.installation import user_cache
+from rucket_platform.invocation import command
+from rucket_platform.resources import checkout
 from rucket_platform.tools.progress import Progress
 
-_REPOSITORY = Path(__file__).resolve().parents[3]
 _DEFAULT_BASE = "python:3.11-slim"
 _DEFAULT_TAG = "rucket:latest"
 _MEBIBYTE = 1024 * 1024
@@ -43,7 +47,7 @@ def _build(options: argparse.Namespace) -> BuiltImage:
     client = connect_engine()
     try:
         with progress.step("laying out wheels", usually="15 seconds") as show:
-            context = ContextPlan(_REPOSITORY, options.directory, options.arch)
+            context = ContextPlan(options.directory, options.arch)
             version = lay_out(context, show)
         plan = ImagePlan(
             context=options.directory,
@@ -59,8 +63,12 @@ def _build(options: argparse.Namespace) -> BuiltImage:
 
 
 def _revision() -> str:
-    """The commit of the checkout; empty where it is none."""
-    git = ["git", "-C", str(_REPOSITORY), "describe", "--always", "--dirty", "--abbrev=40"]
+    """Return the commit that Rucket was checked out or installed from, or "" if it is unknown."""
+    repository = checkout()
+    if repository is None:
+        origin = json.loads(distribution("rucket").read_text("direct_url.json") or "{}")
+        return str(origin.get("vcs_info", {}).get("commit_id", ""))
+    git = ["git", "-C", str(repository), "describe", "--always", "--dirty", "--abbrev=40"]
     try:
         done = subprocess.run(git, capture_output=True, text=True, timeout=30, check=False)
     except (OSError, subprocess.TimeoutExpired):
@@ -75,13 +83,13 @@ def _own_architecture() -> str:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(prog="make image", description=__doc__)
+    parser = argparse.ArgumentParser(prog=command("image"), description=__doc__)
     parser.add_argument("--base", default=_DEFAULT_BASE, help="image below, with Python 3.11")
     parser.add_argument("--tag", default=_DEFAULT_TAG, help="name of the image")
     parser.add_argument("--arch", default=_own_architecture(), choices=sorted(ARCHITECTURES))
-    parser.add_argument(
-        "--directory", type=Path, default=_REPOSITORY / "dist" / "image", help="build context"
-    )
+    repository = checkout()
+    context = (user_cache() if repository is None else repository / "dist") / "image"
+    parser.add_argument("--directory", type=Path, default=context, help="build context")
     return parser
 
 

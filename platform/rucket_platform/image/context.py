@@ -15,7 +15,6 @@ from __future__ import annotations
 import hashlib
 import shutil
 import sys
-import tomllib
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -23,7 +22,9 @@ from rucket_platform.image.packages import (
     compile_folder,
     install_dependencies,
     install_rucket,
+    make_public,
 )
+from rucket_platform.resources import product_version, resource
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -50,7 +51,6 @@ class ContextPlan:
         python_version: Of the base image.
     """
 
-    repository: Path
     directory: Path
     architecture: str
     python_version: tuple[int, int] = PYTHON_VERSION
@@ -65,19 +65,21 @@ def lay_out(plan: ContextPlan, say: Callable[[str], None]) -> str:
         ImageError: Something can't be installed; carries the installer's last words.
     """
     plan.directory.mkdir(parents=True, exist_ok=True)
-    source = plan.repository / "platform" / "image"
+    source = resource("image")
     for name in _OWN_FILES:
         shutil.copy(source / name, plan.directory / name)
     (plan.directory / "data").mkdir(exist_ok=True)
     _install_dependencies(plan, say)
     say("Rucket")
     _install_rucket(plan, source)
-    project = tomllib.loads((plan.repository / "pyproject.toml").read_text(encoding="utf-8"))
-    return str(project["project"]["version"])
+    (plan.directory / "rucket").chmod(0o755)
+    for name in (*_OWN_FILES, "site", "app", "data"):
+        make_public(plan.directory / name)
+    return product_version()
 
 
 def _install_dependencies(plan: ContextPlan, say: Callable[[str], None]) -> None:
-    lock = plan.repository / "platform" / "locks" / "server.txt"
+    lock = resource("locks/server.txt")
     target = f"{plan.architecture} {plan.python_version} {sys.version_info[:2]}"
     wanted = hashlib.sha256(f"{target}\n{lock.read_text()}".encode()).hexdigest()
     stamp, site = plan.directory / _STAMP, plan.directory / "site"
@@ -93,6 +95,6 @@ def _install_dependencies(plan: ContextPlan, say: Callable[[str], None]) -> None
 
 def _install_rucket(plan: ContextPlan, source: Path) -> None:
     app = plan.directory / "app"
-    install_rucket(plan.repository, app)
+    install_rucket(app)
     shutil.copy(source / "healthcheck.py", app)
     compile_folder(app, plan.python_version, _PLACE)

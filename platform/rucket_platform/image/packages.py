@@ -6,21 +6,27 @@ What runs from such a folder needs neither pip nor a network.
 from __future__ import annotations
 
 import shutil
+import stat
 import subprocess
 import sys
-from typing import TYPE_CHECKING
+from importlib.util import find_spec
+from pathlib import Path
 
 from rucket_platform.errors import ImageError
+from rucket_platform.resources import product_version, resource
 from rucket_platform.tools.build_process import run_build
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 # What old and new systems' C libraries can load: Debian 12 has glibc 2.36.
 _PLATFORM_TAGS = ("manylinux_2_28", "manylinux_2_17", "manylinux2014")
 # Sources of compiled modules, type stubs, the packages' own tests: the server reads none of it.
 _NOT_NEEDED = ("*.pyi", "*.pyx", "*.pxd", "*.c", "*.h")
 _PIP_TIMEOUT_S = 600
+_METADATA = """Metadata-Version: 2.4
+Name: rucket
+Version: {version}
+License-Expression: Apache-2.0
+License-File: LICENSE
+"""
 
 
 def install_dependencies(
@@ -56,16 +62,56 @@ def install_dependencies(
     _prune(site)
 
 
-def install_rucket(repository: Path, app: Path) -> None:
-    """Install the server of the checkout into `app`, in place of what is there.
+def server_files() -> dict[str, Path]:
+    """Return the files of the installed server, by their path relative to `site-packages`.
 
     Raises:
-        ImageError: As `install_dependencies`.
+        ImageError: The package `rucket` is not installed.
+    """
+    # The platform never imports the server. Looking up the package does not run it.
+    spec = find_spec("rucket")
+    if spec is None or spec.origin is None or not spec.submodule_search_locations:
+        raise ImageError(
+            f"{sys.executable} cannot find the package rucket. Reinstall Rucket, and check that "
+            f"your project has no module named rucket.py."
+        )
+    package = Path(spec.origin).parent
+    return {
+        str(path.relative_to(package.parent)): path
+        for path in sorted(package.rglob("*"))
+        if path.is_file() and "__pycache__" not in path.relative_to(package).parts
+    }
+
+
+def install_rucket(app: Path) -> None:
+    """Copy the installed server into `app`, replacing its contents.
+
+    Raises:
+        ImageError: The package `rucket` is not installed.
     """
     remove(app)
-    _pip("--no-deps", "--no-compile", "--no-build-isolation", f"--target={app}", repository)
-    remove(app / "rucket_platform")
-    remove(app / "bin")
+    for name, source in server_files().items():
+        (app / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(source, app / name)
+    # The server and vulnerability scanners read the version from the package metadata.
+    metadata = app / f"rucket-{product_version()}.dist-info"
+    (metadata / "licenses").mkdir(parents=True)
+    shutil.copyfile(resource("LICENSE"), metadata / "licenses" / "LICENSE")
+    (metadata / "METADATA").write_text(_METADATA.format(version=product_version()))
+
+
+def public_mode(mode: int) -> int:
+    """Return the permissions that a file with `mode` gets when it is shipped.
+
+    The server runs as an unprivileged user, so the operator's umask must not restrict access.
+    """
+    return 0o755 if mode & stat.S_IXUSR else 0o644
+
+
+def make_public(top: Path) -> None:
+    """Apply `public_mode` to a file, or to a directory and everything below it."""
+    for path in (top, *top.rglob("*")):
+        path.chmod(public_mode(path.stat().st_mode))
 
 
 def compile_folder(folder: Path, python_version: tuple[int, int], destination: str) -> None:

@@ -5,14 +5,24 @@ from __future__ import annotations
 import gc
 import sys
 
-if __name__ == "__main__":
-    # The engine starts it twice for each region, one after another. The cyclic collector takes a
-    # fifth of the imports' time, and finds nothing.
+_USAGE = "pulumi-resource-rucket is a Pulumi plugin. Pulumi starts it when you run `pulumi up`."
+
+
+def main() -> None:
+    """Serve the provider until the engine stops it."""
+    if not sys.argv[1:] or sys.argv[1] in {"-h", "--help"}:
+        sys.exit(_USAGE)
+    # The engine starts the provider twice for each region. The cyclic garbage collector would
+    # take a fifth of the import time and find nothing.
     gc.disable()
-    from rucket_platform.provider.plugin import serve
-    from rucket_platform.provider.rucket_provider import RucketProvider
-    from rucket_platform.substrates.by_image import ByImage
+    from rucket_platform.provider.plugin import serve  # noqa: PLC0415
+    from rucket_platform.provider.rucket_provider import RucketProvider  # noqa: PLC0415
+    from rucket_platform.substrates.by_image import ByImage  # noqa: PLC0415
 
     gc.freeze()
     gc.enable()
     serve(RucketProvider(ByImage()), sys.argv[1:])
+
+
+if __name__ == "__main__":
+    main()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
+from rucket_platform.resources import product_version
 from rucket_platform.topology import BUCKET_SETTINGS
 
 if TYPE_CHECKING:
@@ -13,7 +14,7 @@ if TYPE_CHECKING:
     from rucket_platform.provider.resource_kind import ResourceKind
 
 PACKAGE = "rucket"
-VERSION = "0.1.0"
+VERSION = product_version()
 
 _ANY: dict[str, object] = {"$ref": "pulumi.json#/Any"}
 _TEXT = {"type": "string"}

@@ -24,6 +24,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rucket_platform.errors import StackError
+from rucket_platform.resources import checkout
 from rucket_platform.substrates.node_files import write_private
 
 if TYPE_CHECKING:
@@ -109,7 +110,7 @@ def open_workspace(stack: str | None) -> Workspace:
     Raises:
         StackError: There is no stack file of that name.
     """
-    repository = Path(__file__).resolve().parents[3]
+    repository = checkout() or Path.cwd()
     infra = Path(os.environ.get("RUCKET_INFRA_DIR") or repository / "infra").absolute()
     state = Path(os.environ.get("RUCKET_STATE_DIR") or infra.parent / ".rucket").absolute()
     passphrase_file = os.environ.get("RUCKET_PASSPHRASE_FILE")

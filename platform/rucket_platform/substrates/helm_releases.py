@@ -7,12 +7,12 @@ import subprocess
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from rich.console import Console
 
 from rucket_platform.errors import SubstrateError
+from rucket_platform.resources import resource
 from rucket_platform.substrates.pods import Pods, is_ready, trouble_of
 from rucket_platform.substrates.substrate import NodeStatus
 from rucket_platform.tools.helm import ensure_helm
@@ -21,7 +21,7 @@ from rucket_platform.tools.progress import Progress
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-CHART: Final = Path(__file__).resolve().parents[3] / "infra" / "charts" / "rucket"
+CHART: Final = resource("chart")
 _LOOK_S: Final = 30.0
 _DEPLOYED: Final = "deployed"
 _LEAVING: Final = "refuses clients: it leaves its deployment"

@@ -8,20 +8,21 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass
-from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
+from rucket_platform.resources import resource
 from rucket_platform.substrates.substrate import NodeStatus
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
+    from pathlib import Path
 
     from rucket_platform.topology import Host
 
 MONITORING_ADDRESS = "127.0.0.1"
 
-_SHARED = Path(__file__).parents[2] / "monitoring"
+_SHARED = resource("monitoring")
 DASHBOARDS = _SHARED / "dashboards"
 _INTERVAL = "15s"
 

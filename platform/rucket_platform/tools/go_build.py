@@ -15,13 +15,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rucket_platform.errors import ToolError
+from rucket_platform.resources import resource
 from rucket_platform.tools.build_process import build_process
 from rucket_platform.tools.pinned import LANGUAGE_HOST_VERSION, PULUMI_VERSION
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-MODULES_DIRECTORY = Path(__file__).resolve().parents[2] / "tools"
+MODULES_DIRECTORY = resource("tools")
 
 # Two compilers at once leave a small machine usable, and take some 2 GiB of memory.
 _PARALLEL_COMPILERS = 2

@@ -7,6 +7,8 @@ import platform
 from dataclasses import dataclass
 from pathlib import Path
 
+from rucket_platform.installation import user_cache
+
 PULUMI_VERSION = "3.259.0"
 # The newest language host in a module that the Go proxy serves; official releases carry their own.
 LANGUAGE_HOST_VERSION = "3.75.0"
@@ -35,12 +37,11 @@ class ToolSet:
 
 
 def cache_directory() -> Path:
-    """Return where tools are kept for all checkouts of this user."""
+    """Return where tools are kept for all projects of this user."""
     named = os.environ.get("RUCKET_TOOLS_DIR")
     if named:
         return Path(named).absolute()
-    base = os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache"
-    return Path(base).absolute() / "rucket" / "tools"
+    return user_cache() / "tools"
 
 
 def release_platform() -> str:

@@ -1,0 +1,67 @@
+"""Locates the programs of this installation, the user's cache, and a project's state."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import sys
+import sysconfig
+from pathlib import Path
+
+_PROJECT_FILES = ("Pulumi.yaml", "Pulumi.yml")
+
+
+def scripts_directory() -> Path:
+    """Return the directory that contains `rucket`, `rucketctl` and the provider executable."""
+    beside_python = Path(sys.executable).parent
+    of_user = Path(sysconfig.get_path("scripts", sysconfig.get_preferred_scheme("user")))
+    candidates = (beside_python, Path(sysconfig.get_path("scripts")), of_user)
+    return next((one for one in candidates if (one / "rucket").exists()), beside_python)
+
+
+def server_command() -> tuple[str, ...]:
+    """Return the command that starts a local server: `RUCKET_SERVER`, or the installed `rucket`."""
+    return (os.environ.get("RUCKET_SERVER") or str(scripts_directory() / "rucket"),)
+
+
+def shell_name(program: Path) -> str:
+    """Return the shortest way to type `program`: its name if PATH finds it, otherwise its path."""
+    found = shutil.which(program.name)
+    if found is not None and Path(found).absolute() == program.absolute():
+        return program.name
+    here = Path.cwd()
+    is_below = program.is_relative_to(here) and program.parent != here
+    return str(program.relative_to(here) if is_below else program)
+
+
+def user_cache() -> Path:
+    """Return the directory for downloads and build results that all projects of a user share."""
+    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache").absolute() / "rucket"
+
+
+def project_file(directory: Path) -> Path | None:
+    """Return the Pulumi project file in `directory`, if there is one."""
+    return next((directory / name for name in _PROJECT_FILES if (directory / name).is_file()), None)
+
+
+def enclosing_project(start: Path) -> Path | None:
+    """Return the nearest directory at or above `start` that is a Pulumi project."""
+    return next((one for one in (start, *start.parents) if project_file(one)), None)
+
+
+def is_checkout_project(project: Path) -> bool:
+    """Return whether `project` is the `infra` directory of a Rucket checkout."""
+    provider = project.parent / "platform" / "bin" / "pulumi-resource-rucket"
+    return project.name == "infra" and provider.exists()
+
+
+def default_state_directory(project: Path) -> Path:
+    """Return `.rucket` in the project. A checkout keeps this directory at its top level."""
+    return (project.parent if is_checkout_project(project) else project) / ".rucket"
+
+
+def state_directory() -> Path:
+    """Return where the running Pulumi program keeps local files, in one subdirectory per stack."""
+    if named := os.environ.get("RUCKET_STATE_DIR"):
+        return Path(named).absolute()
+    return default_state_directory(enclosing_project(Path.cwd()) or Path.cwd())

@@ -1,0 +1,52 @@
+"""Spells commands in messages the way that the user runs them."""
+
+from __future__ import annotations
+
+import os
+import shlex
+
+from rucket_platform.resources import checkout
+
+COMMAND_VARIABLE = "RUCKET_COMMAND"
+"""How `rucketctl` was started. The Pulumi program and the provider inherit this variable."""
+STACK_VARIABLE = "RUCKET_STACK"
+"""The stack, as a name or a path, that `rucketctl` uses if `--stack` is not given."""
+PLAIN_PULUMI = "pulumi"
+DEFAULT_STACK = "local"
+
+_MAKE = "make"
+_PROGRAM = "rucketctl"
+_WITHOUT_STACK = frozenset({"image", "tools"})
+_PRINTING_SHELL_CODE = frozenset({"credentials", "env"})
+
+
+def uses_make() -> bool:
+    """Return whether the user works in a checkout, with its make targets."""
+    return _launcher() == _MAKE
+
+
+def command(name: str, stack: str | None = None, **options: str) -> str:
+    """Return a command line such as `rucketctl up --stack prod` or `make up STACK=prod`.
+
+    Args:
+        name: The subcommand, which is also the make target.
+        stack: The name of the stack, if the caller knows it.
+        options: Further options. `region="eu"` becomes `--region eu` or `REGION=eu`.
+    """
+    launcher = _launcher()
+    if launcher == _MAKE:
+        chosen = {} if stack in {None, DEFAULT_STACK} else {"stack": str(stack)}
+        variables = [f"{key.upper()}={value}" for key, value in (chosen | options).items()]
+        silent = ["-s"] if name in _PRINTING_SHELL_CODE else []
+        return shlex.join([_MAKE, *silent, name, *variables])
+    if launcher == PLAIN_PULUMI and name not in {"up", "preview"}:
+        launcher = _PROGRAM
+    # `rucketctl` records the user's own spelling, which can be a path or absent.
+    selected = os.environ.get(STACK_VARIABLE, stack) if launcher != PLAIN_PULUMI else stack
+    chosen = {"stack": selected} if selected and name not in _WITHOUT_STACK else {}
+    flags = [word for key, value in (chosen | options).items() for word in (f"--{key}", value)]
+    return shlex.join([launcher, name, *flags])
+
+
+def _launcher() -> str:
+    return os.environ.get(COMMAND_VARIABLE) or (PLAIN_PULUMI if checkout() is None else _MAKE)

@@ -1,4 +1,4 @@
-"""Deletes stored blob bytes. Only `rucket.cluster.surplus_removal` deletes any others.
+"""Deletes stored blob bytes. Only `rucket.cluster.blobs.surplus_removal` deletes any others.
 
 Each function handles one reason for a removal and documents why that removal is safe. An unknown
 outcome is never a reason. `tests/test_blob_removal.py` fails on any other call that deletes or
@@ -17,9 +17,9 @@ from typing import TYPE_CHECKING, Protocol
 
 from rucket.model.names import BlobId
 from rucket.ports.index import Table
-from rucket.state.abandoned_blobs import abandoned_at
 from rucket.state.commands import ForgetGarbage, decode_command
 from rucket.state.rows import garbage_since_hlc, reference_count
+from rucket.state.rules.abandoned_blobs import abandoned_at
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence

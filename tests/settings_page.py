@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, Union, get_arg
 from pydantic import BaseModel, SecretStr
 from pydantic_core import PydanticUndefined
 
-from rucket.daemon.settings import ENVIRONMENT_DELIMITER, ENVIRONMENT_PREFIX, Settings
+from rucket.config.settings import ENVIRONMENT_DELIMITER, ENVIRONMENT_PREFIX, Settings
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""Only `rucket/removal.py` and `rucket/cluster/surplus_removal.py` delete blob bytes.
+"""Only `rucket/removal.py` and `rucket/cluster/blobs/surplus_removal.py` delete blob bytes.
 
 The check is syntactic. It finds every use of a method that can delete or replace a blob, a segment
 or a file, whether the method is called or passed on, and compares it with the lists below. If it
@@ -30,7 +30,7 @@ _FILE_SYSTEM = re.compile(r"(disk(\(\))?|file|^os|^shutil|path\(.*\))$", re.IGNO
 _INDEX = re.compile(r"transaction$")
 
 _IMPLEMENTATIONS = {
-    "cluster/replicated_blobs.py": {"delete", "delete_local"},
+    "cluster/blobs/replicated_blobs.py": {"delete", "delete_local"},
     "disk/os_disk.py": {"remove", "rename"},
     "ports/blobs.py": {"delete_local"},
     "store/blobs/device_blobs.py": {"delete"},
@@ -44,30 +44,30 @@ _EXCEPTIONS = {
     # A writer removes the file that it has just created, or replaces a damaged file atomically.
     "store/blobs/file_blobs.py": {"abort", "_link_unless_intact"},
     # The only deletion of a live blob's bytes. It needs a census, which is in a higher layer.
-    "cluster/surplus_removal.py": {"_delete"},
+    "cluster/blobs/surplus_removal.py": {"_delete"},
     # The file is renamed into the quarantine and keeps its bytes.
     "store/blobs/quarantine.py": {"_move", "isolate"},
     # Relocation maps are replaced atomically.
     "store/blobs/packed/moved_maps.py": {"save"},
     # These delete from a backup, never from a node's devices.
-    "daemon/backup.py": {"copy_blob", "_remove_others"},
+    "backup/node_backup.py": {"copy_blob", "_remove_others"},
     "store/backups/directory_target.py": {"remove"},
 }
 
 _WITHOUT_BLOB_FILES = (
-    "cluster/cluster_memory.py",
-    "cluster/seeding.py",
-    "cluster/stored_journal.py",
-    "daemon/backup_files.py",
-    "daemon/cluster_backup.py",
-    "daemon/damaged_metadata.py",
+    "cluster/log/consensus_state.py",
+    "cluster/log/snapshot_install.py",
+    "cluster/log/raft_log_storage.py",
+    "backup/node_files.py",
+    "backup/cluster_backup.py",
+    "datadir/damaged_metadata.py",
     "daemon/index_repair.py",
-    "daemon/offline_acceptance.py",
-    "daemon/offline_leaving.py",
-    "daemon/offline_log_repair.py",
-    "daemon/preflight.py",
-    "daemon/restored_devices.py",
-    "daemon/run_files.py",
+    "recovery/accept_index.py",
+    "recovery/leave_cluster.py",
+    "recovery/log_repair.py",
+    "datadir/access.py",
+    "backup/restored_devices.py",
+    "datadir/run_files.py",
     "net/unix_sockets.py",
     "observe/metric_directory.py",
     "store/access_log_spool.py",
@@ -84,12 +84,12 @@ _WITHOUT_BLOB_FILES = (
 """Modules that delete or rename other files than blobs and segments."""
 
 _UNPUBLISHED_CALLERS = {
-    "cluster/coded_blobs.py",
-    "cluster/replicated_blobs.py",
-    "cluster/write_quorum.py",
+    "cluster/blobs/coded_blobs.py",
+    "cluster/blobs/replicated_blobs.py",
+    "cluster/blobs/write_quorum.py",
     "service/blob_batching.py",
-    "service/content_moving.py",
-    "service/ingest.py",
+    "service/s3/content_moving.py",
+    "service/s3/ingest.py",
 }
 """The writers of blobs. Only they can know that an id was never returned."""
 

@@ -17,8 +17,8 @@ import yaml
 from typer.core import TyperGroup
 
 from rucket.cli.main import app
-from rucket.daemon.settings_sources import _KNOWN_KEYS, load_settings
-from rucket.wire.admin import AdminApi
+from rucket.config.sources import _KNOWN_KEYS, load_settings
+from rucket.wire.admin.api import AdminApi
 from rucket_platform.settings_file.stack_config import read_topology
 from tests import manual_commands, metrics_page, settings_page
 from tests.markdown_text import BLOCK, anchors, prose

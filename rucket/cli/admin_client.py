@@ -30,9 +30,9 @@ from urllib.request import (
 
 from typing_extensions import override
 
-from rucket.daemon.outside_servers import read_url
-from rucket.daemon.settings import DEFAULT_ACCESS_KEY_ID, DEFAULT_SECRET_ACCESS_KEY
-from rucket.daemon.settings_sources import load_settings
+from rucket.config.endpoints import read_url
+from rucket.config.settings import DEFAULT_ACCESS_KEY_ID, DEFAULT_SECRET_ACCESS_KEY
+from rucket.config.sources import load_settings
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.signer import SigningCredentials, sign_headers

@@ -7,17 +7,17 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
+from rucket.backup.node_backup import back_up
+from rucket.backup.restore import is_backup
 from rucket.cli.cluster_backups import has_cluster_backups, make
 from rucket.cli.progress_bars import ProgressBars
 from rucket.cli.server_options import DataDirOption, SettingsFileOption
-from rucket.daemon.backup import back_up
-from rucket.daemon.restore import is_backup
-from rucket.daemon.settings_sources import load_settings
+from rucket.config.sources import load_settings
 from rucket.model.errors import ConfigurationError
 from rucket.observe.log import configure_logging
 
 if TYPE_CHECKING:
-    from rucket.daemon.cluster_backup import MadeBackup
+    from rucket.backup.cluster_backup import MadeBackup
 
 app = typer.Typer(add_completion=False, rich_markup_mode=None)
 

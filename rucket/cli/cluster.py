@@ -24,8 +24,8 @@ from rucket.cli.admin_options import (
 )
 from rucket.cli.command_group import command_group
 from rucket.cli.server_options import ConfirmedOption
-from rucket.daemon.offline_leaving import keep_blobs_alone, leave_cluster
 from rucket.model.errors import ConfigurationError
+from rucket.recovery.leave_cluster import keep_blobs_alone, leave_cluster
 
 app = command_group(
     "cluster",

@@ -7,24 +7,24 @@ from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from rucket.cli.progress_bars import ProgressBars
-from rucket.daemon.backup_settings import S3_SCHEME, check_place
-from rucket.daemon.cluster_backup import (
+from rucket.backup.cluster_backup import (
     back_up_cluster,
     choose_backup,
     open_target,
     restore_cluster,
     verify_cluster_backup,
 )
-from rucket.daemon.store_access import access_store
+from rucket.cli.progress_bars import ProgressBars
+from rucket.config.backup import S3_SCHEME, check_place
+from rucket.daemon.wiring.store_access import access_store
 from rucket.model.errors import ConfigurationError
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.store.backups.manifest import COMPLETE, UNFINISHED
 
 if TYPE_CHECKING:
-    from rucket.daemon.cluster_backup import MadeBackup
-    from rucket.daemon.offline_report import VerifyReport
-    from rucket.daemon.settings import Settings
+    from rucket.backup.cluster_backup import MadeBackup
+    from rucket.config.settings import Settings
+    from rucket.recovery.report import VerifyReport
     from rucket.service.geo.restoring import RestoreReport
     from rucket.store.backups.manifest import ClusterBackup
 

@@ -11,8 +11,8 @@ import typer
 
 from rucket.cli.admin_options import Format, print_fields, print_json
 from rucket.cli.server_options import DataDirOption
-from rucket.daemon.devices import open_node_devices
-from rucket.daemon.settings_sources import load_settings
+from rucket.config.sources import load_settings
+from rucket.devices.node_devices import open_node_devices
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError
 from rucket.model.names import ID_SIZE_BYTES, BlobId

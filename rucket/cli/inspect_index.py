@@ -11,7 +11,7 @@ import typer
 from rucket.cli.admin_options import Format, print_json, print_table
 from rucket.cli.inspected_values import one_line, printable, time_of
 from rucket.cli.server_options import DataDirOption
-from rucket.daemon.settings_sources import load_settings
+from rucket.config.sources import load_settings
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError, CorruptionError, UnknownFormatError
 from rucket.ports.index import Table

@@ -9,8 +9,8 @@ import typer
 
 from rucket.cli.admin_options import Format, print_json
 from rucket.cli.server_options import DataDirOption
-from rucket.daemon.devices import open_node_devices
-from rucket.daemon.settings_sources import load_settings
+from rucket.config.sources import load_settings
+from rucket.devices.node_devices import open_node_devices
 from rucket.model.errors import ConfigurationError
 from rucket.store.blobs.blob_ids import SEGMENT_ID_SIZE_BYTES
 from rucket.store.blobs.packed.segment_inspection import segment_records
@@ -18,7 +18,7 @@ from rucket.store.blobs.packed.segment_inspection import segment_records
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rucket.daemon.data_directory import DataDirectory
+    from rucket.datadir.data_directory import DataDirectory
     from rucket.store.blobs.packed.segment_walk import FoundRecord
 
 HELP: Final = """List the records of a segment of packed blobs.

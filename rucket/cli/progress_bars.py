@@ -27,7 +27,7 @@ class ProgressBars:
         self._progress.stop()
 
     def show(self, stage: str, done: int, total: int | None) -> None:
-        """See `rucket.daemon.offline_report.Progress`."""
+        """See `rucket.recovery.report.Progress`."""
         task = self._tasks.get(stage)
         if task is None:
             task = self._tasks[stage] = self._progress.add_task(stage, total=total)

@@ -9,9 +9,9 @@ import typer
 
 from rucket.cli.progress_bars import ProgressBars
 from rucket.cli.server_options import DataDirOption, SettingsFileOption
-from rucket.daemon.offline_rebuild import RebuildChoice, rebuild_index
-from rucket.daemon.settings_sources import load_settings
+from rucket.config.sources import load_settings
 from rucket.observe.log import configure_logging
+from rucket.recovery.rebuild_index import RebuildChoice, rebuild_index
 
 app = typer.Typer(add_completion=False, rich_markup_mode=None)
 

@@ -10,12 +10,12 @@ from rucket.cli import repair_log
 from rucket.cli.command_group import command_group
 from rucket.cli.progress_bars import ProgressBars
 from rucket.cli.server_options import ConfirmedOption, DataDirOption, SettingsFileOption
-from rucket.daemon.offline_acceptance import accept_index
-from rucket.daemon.settings_sources import load_settings
+from rucket.config.sources import load_settings
 from rucket.observe.log import configure_logging
+from rucket.recovery.accept_index import accept_index
 
 if TYPE_CHECKING:
-    from rucket.daemon.offline_acceptance import Acceptance
+    from rucket.recovery.accept_index import Acceptance
 
 _HELP: Final = """Repair the log of a data directory that has lost records.
 

@@ -9,17 +9,17 @@ import typer
 
 from rucket.cli.inspected_values import one_line, printable, time_of
 from rucket.cli.server_options import ConfirmedOption, SettingsFileOption
-from rucket.daemon.offline_access import offline
-from rucket.daemon.offline_log_repair import LogRepairer
-from rucket.daemon.settings_sources import load_settings
+from rucket.config.sources import load_settings
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import UnknownFormatError
+from rucket.recovery.exclusive_access import offline
+from rucket.recovery.log_repair import LogRepairer
 from rucket.runtime.system import SystemRandom
 from rucket.state.commands import MalformedCommandError, decode_command
 
 if TYPE_CHECKING:
-    from rucket.daemon.offline_log_repair import LogRepair
     from rucket.ports.log import LogEntry
+    from rucket.recovery.log_repair import LogRepair
     from rucket.store.wal.repair import Salvage
 
 HELP: Final = """Repair a log with acknowledged records that can't be read.

@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
+from rucket.backup.restore import restore as restore_backup
 from rucket.cli.cluster_backups import has_cluster_backups
 from rucket.cli.cluster_backups import restore as restore_cluster_backup
 from rucket.cli.progress_bars import ProgressBars
 from rucket.cli.server_options import SettingsFileOption
-from rucket.daemon.restore import restore as restore_backup
-from rucket.daemon.settings_sources import load_settings
+from rucket.config.sources import load_settings
 from rucket.observe.log import configure_logging
 
 if TYPE_CHECKING:

@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from rucket.cli.server_options import DataDirOption, SettingsFileOption
+from rucket.config.sources import load_settings
 from rucket.daemon.server import run_server
-from rucket.daemon.settings_sources import load_settings
 from rucket.daemon.start_checks import check_start
 from rucket.daemon.version import VERSION
 from rucket.observe.log import configure_logging
 
 if TYPE_CHECKING:
-    from rucket.daemon.settings import Settings
+    from rucket.config.settings import Settings
 
 app = typer.Typer(add_completion=False, rich_markup_mode=None)
 

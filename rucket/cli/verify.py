@@ -9,18 +9,18 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, NoReturn
 
 import typer
 
+from rucket.backup.restore import is_backup, verify_backup
 from rucket.cli.admin_options import Format
 from rucket.cli.cluster_backups import has_cluster_backups
 from rucket.cli.cluster_backups import verify as verify_cluster_backups
 from rucket.cli.progress_bars import ProgressBars
 from rucket.cli.server_options import SettingsFileOption
-from rucket.daemon.offline_check import verify_data_directory
-from rucket.daemon.restore import is_backup, verify_backup
-from rucket.daemon.settings_sources import load_settings
+from rucket.config.sources import load_settings
 from rucket.observe.log import configure_logging
+from rucket.recovery.verify import verify_data_directory
 
 if TYPE_CHECKING:
-    from rucket.daemon.offline_report import VerifyReport
+    from rucket.recovery.report import VerifyReport
 
 app = typer.Typer(add_completion=False, rich_markup_mode=None)
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.cluster.census import full_spare, take_census
+from rucket.cluster.blobs.census import full_spare, take_census
 from rucket.cluster.erasure import Profile
 from rucket.cluster.members import holders_of
 from rucket.store.blobs.blob_ids import BlobKind, coding_of
@@ -27,7 +27,7 @@ LOSSES_BORNE: Final = 2
 
 
 class FitOfBlobs:
-    """The `Fit` of `rucket.jobs.refitting`.
+    """The `Fit` of `rucket.jobs.reencoding`.
 
     Args:
         own: the blobs of this node alone.

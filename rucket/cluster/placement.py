@@ -218,8 +218,8 @@ class ClusterMap:
         """The nodes that should each hold one of the `count` fragments of a blob.
 
         A node's position is the fragment number that it gets for a new blob. A node keeps its
-        fragment if its position changes (`rucket.cluster.fragment_plan`). If there are too few
-        nodes, some names are empty.
+        fragment if its position changes (`rucket.cluster.blobs.fragment_plan`). If there are too
+        few nodes, some names are empty.
         """
         return self._assigned(group_of(blob_id), count)
 

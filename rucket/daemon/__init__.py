@@ -1,1 +1,1 @@
-"""The processes of a server: the only place that knows every layer."""
+"""The server's processes: supervisor, node, gateway and maintenance."""

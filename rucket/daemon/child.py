@@ -17,9 +17,9 @@ from typing import TypeAlias
 
 import uvloop
 
+from rucket.config.settings import Settings
 from rucket.daemon.handshake import READY, REFUSED, STOP_SIGNAL, ExitCode, exit_code_of
 from rucket.daemon.process_control import name_process
-from rucket.daemon.settings import Settings
 from rucket.model.errors import OperatingError
 from rucket.observe.log import get_logger, name_log_lines
 from rucket.observe.metric_files import join_metric_files

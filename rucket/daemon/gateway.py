@@ -10,26 +10,26 @@ import os
 from ipaddress import ip_network
 from typing import TYPE_CHECKING
 
-from rucket.daemon.build import build_bucket_logs, build_gateway, build_lease, build_leases
-from rucket.daemon.cluster_nodes import follow_nodes
-from rucket.daemon.copies import serve_copies
-from rucket.daemon.devices import watch_devices
-from rucket.daemon.node_listener import refuse_head
-from rucket.daemon.regions import serve_regions
-from rucket.daemon.request_recorder import RequestRecorder
-from rucket.daemon.request_tracing import build_request_tracing
+from rucket.daemon.membership.cluster_nodes import follow_nodes
+from rucket.daemon.telemetry.request_recorder import RequestRecorder
+from rucket.daemon.telemetry.request_tracing import build_request_tracing
 from rucket.daemon.tls_certificate import renew_certificate, wait_for_certificate
+from rucket.daemon.wiring.build import build_bucket_logs, build_gateway, build_lease, build_leases
+from rucket.daemon.wiring.listeners import refuse_head
+from rucket.daemon.wiring.regions import serve_regions
+from rucket.daemon.wiring.replicas import serve_copies
+from rucket.devices.node_devices import watch_devices
 from rucket.jobs.compaction import close_removed_segments
 from rucket.net.http.limits import HttpLimits
 from rucket.net.http.server import HttpServer
 from rucket.observe.device_metrics import HangingDevices
-from rucket.service.read_floor import publish_floor, publish_floor_often
+from rucket.service.gc_watermark import publish_floor, publish_floor_often
 from rucket.store.blobs.late_sync import sync_in_time
 from rucket.wire.app import make_app
 
 if TYPE_CHECKING:
+    from rucket.config.settings import ServerSettings, Settings
     from rucket.daemon.child import NotifyReady, StopSignal
-    from rucket.daemon.settings import ServerSettings, Settings
     from rucket.store.index.row_stamps import RowStamps
 
 

@@ -21,12 +21,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from rucket.daemon.damaged_metadata import note_damage, set_aside_before
-from rucket.daemon.offline_check import no_progress
-from rucket.daemon.offline_rebuild import RebuildChoice, rebuild_locked_index
-from rucket.daemon.sources_of_refill import SET_ASIDE_MAX, can_build_index
+from rucket.daemon.metadata_recovery import SET_ASIDE_MAX, can_build_index
+from rucket.datadir.damaged_metadata import note_damage, set_aside_before
 from rucket.model.errors import CorruptionError, OperatingError
 from rucket.ports.cluster import UNREACHABLE
+from rucket.recovery.rebuild_index import RebuildChoice, rebuild_locked_index
+from rucket.recovery.verify import no_progress
 from rucket.store.checkpoints.files import list_checkpoints
 from rucket.store.rebuilding import is_reached
 from rucket.store.small_documents import DocumentFormat
@@ -35,7 +35,7 @@ from rucket.store.wal.reader import log_extent
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from rucket.daemon.data_directory import DataDirectory
+    from rucket.datadir.data_directory import DataDirectory
     from rucket.ports.cluster import ClusterView
     from rucket.ports.disk import Disk
     from rucket.ports.random import Random

@@ -12,11 +12,20 @@ import os
 from functools import partial
 from typing import TYPE_CHECKING, NoReturn
 
+from rucket.backup.cluster_backup import clear_scratch
+from rucket.backup.scheduled_backups import backup_job
 from rucket.cluster.absences import Absences
-from rucket.cluster.cluster_read_floor import floor_of_all
+from rucket.cluster.blobs.widening import WideningPolicy
 from rucket.cluster.fitting import FitOfBlobs
-from rucket.cluster.widening import WideningPolicy
-from rucket.daemon.build import (
+from rucket.cluster.gc_watermark import floor_of_all
+from rucket.daemon.index_repair import IndexRepair
+from rucket.daemon.membership.cluster_nodes import describe_itself, follow_nodes, read_cluster
+from rucket.daemon.membership.discovery import FoundCluster, follow_members
+from rucket.daemon.membership.failure_detection import OwnState, decide_who_is_out
+from rucket.daemon.membership.index_freshness import CurrentIndex
+from rucket.daemon.telemetry.span_export import trace_background_work
+from rucket.daemon.wiring.bucket_replication import build_replication
+from rucket.daemon.wiring.build import (
     build_compactions,
     build_events,
     build_leases,
@@ -25,23 +34,14 @@ from rucket.daemon.build import (
     build_rotation,
     build_scrubber,
 )
-from rucket.daemon.checkpoints import build_checkpoints
-from rucket.daemon.cluster_backup import clear_scratch
-from rucket.daemon.cluster_nodes import describe_itself, follow_nodes, read_cluster
-from rucket.daemon.copies import build_absent_count, build_replica_repair, room_of
-from rucket.daemon.current_index import CurrentIndex
-from rucket.daemon.devices import DeviceWatch
-from rucket.daemon.garbage_gate import GarbageGate
-from rucket.daemon.index_repair import IndexRepair
-from rucket.daemon.job_resources import JobResources
-from rucket.daemon.member_search import FoundCluster, follow_members
-from rucket.daemon.nodes_out import OwnState, decide_who_is_out
-from rucket.daemon.regions import build_streams
-from rucket.daemon.replication import build_replication
-from rucket.daemon.run_files import jobs_file
-from rucket.daemon.scheduled_backups import backup_job
-from rucket.daemon.span_delivery import trace_background_work
-from rucket.daemon.stored_counter import StoredCounter
+from rucket.daemon.wiring.checkpoints import build_checkpoints
+from rucket.daemon.wiring.job_resources import JobResources
+from rucket.daemon.wiring.regions import build_streams
+from rucket.daemon.wiring.replicas import build_absent_count, build_replica_repair, room_of
+from rucket.datadir.gc_lock import GarbageGate
+from rucket.datadir.run_files import jobs_file
+from rucket.datadir.usage_counter import StoredCounter
+from rucket.devices.node_devices import DeviceWatch
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.compaction import close_removed_segments
 from rucket.jobs.garbage import GarbageCollector, garbage_job, orphans_job
@@ -49,7 +49,7 @@ from rucket.jobs.garbage_age import watch_garbage
 from rucket.jobs.history import history_job
 from rucket.jobs.lifecycle import LifecyclePass
 from rucket.jobs.missed_deletions import MissedDeletions
-from rucket.jobs.refitting import Refitting
+from rucket.jobs.reencoding import Refitting
 from rucket.jobs.runner import PassingTrouble, Runner, RunnerPorts
 from rucket.jobs.stream_backlog import SILENCE_S
 from rucket.jobs.throttle import Throttle
@@ -68,10 +68,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from rucket.cluster.members import Members
-    from rucket.daemon.build import GatewayParts
+    from rucket.config.settings import Settings
     from rucket.daemon.child import NotifyReady, StopSignal
-    from rucket.daemon.regions import StreamParts
-    from rucket.daemon.settings import Settings
+    from rucket.daemon.wiring.build import GatewayParts
+    from rucket.daemon.wiring.regions import StreamParts
     from rucket.jobs.runner import Job
     from rucket.jobs.stream_backlog import BacklogWatch
     from rucket.observe.repair_metrics import RepairMetrics

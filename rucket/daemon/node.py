@@ -12,22 +12,22 @@ import logging
 import os
 from typing import TYPE_CHECKING, Final, NoReturn
 
-from rucket.cluster.outage_reports import report_outages
-from rucket.daemon.build import NodeParts, build_node
-from rucket.daemon.cluster_nodes import follow_nodes
-from rucket.daemon.damaged_metadata import (
+from rucket.cluster.log.outage_reports import report_outages
+from rucket.daemon.membership.cluster_nodes import follow_nodes
+from rucket.daemon.membership.version_upgrade import NodeOfCluster, raise_alone, raise_with_others
+from rucket.daemon.metadata_recovery import await_refill
+from rucket.daemon.user_conversion import finish_user_conversion
+from rucket.daemon.wiring.build import NodeParts, build_node
+from rucket.datadir.damaged_metadata import (
     DamagedMetadataError,
     finding_damage,
     finding_damaged_index,
 )
-from rucket.daemon.full_recovery import check_fully
-from rucket.daemon.sources_of_refill import await_refill
-from rucket.daemon.user_conversion import finish_user_conversion
-from rucket.daemon.version_raising import NodeOfCluster, raise_alone, raise_with_others
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import OperatingError
 from rucket.observe.cluster_metrics import QuorumMetrics
 from rucket.observe.upgrade_metrics import UpgradeMetrics
+from rucket.recovery.full_recovery import check_fully
 from rucket.runtime.system import SystemRandom
 from rucket.state.cluster_version import NEWEST, cluster_version
 from rucket.store.index.sqlite_index import SqliteIndexReader
@@ -36,9 +36,9 @@ from rucket.store.reserve import watch_reserve
 from rucket.store.sync_strategy import SyncMode
 
 if TYPE_CHECKING:
-    from rucket.cluster.replicated_log import ReplicatedLog
+    from rucket.cluster.log.replicated_log import ReplicatedLog
+    from rucket.config.settings import Settings
     from rucket.daemon.child import NotifyReady, StopSignal
-    from rucket.daemon.settings import Settings
     from rucket.ports.index import IndexReader
     from rucket.ports.tasks import Tasks
     from rucket.store.index.row_stamps import RowStamps

@@ -17,6 +17,7 @@ import sys
 import traceback
 from typing import TYPE_CHECKING, Final, NoReturn
 
+from rucket.config.settings import ENVIRONMENT_PREFIX
 from rucket.daemon.child import run_child
 from rucket.daemon.handshake import LINE_SIZE_BYTES_MAX, ExitCode
 from rucket.daemon.process_control import (
@@ -25,7 +26,6 @@ from rucket.daemon.process_control import (
     forget_variables,
     keep_freed_memory,
 )
-from rucket.daemon.settings import ENVIRONMENT_PREFIX
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

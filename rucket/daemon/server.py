@@ -9,21 +9,16 @@ import time
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-from rucket.daemon.damaged_metadata import set_damage_aside
-from rucket.daemon.devices import prepare_node_devices
 from rucket.daemon.handshake import ExitCode
 from rucket.daemon.index_repair import IndexRepair
-from rucket.daemon.member_search import with_members, write_members
-from rucket.daemon.preflight import (
-    LOCK_NAME,
-    check_addresses,
-    check_member_addresses,
-    list_master_key,
-    prepare_data_directory,
-)
+from rucket.daemon.membership.discovery import with_members, write_members
+from rucket.daemon.preflight import check_addresses, check_member_addresses, list_master_key
 from rucket.daemon.start_checks import check_data, check_machine
 from rucket.daemon.supervisor import ROLE_MODULES, Supervisor
 from rucket.daemon.version import VERSION
+from rucket.datadir.access import LOCK_NAME, prepare_data_directory
+from rucket.datadir.damaged_metadata import set_damage_aside
+from rucket.devices.node_devices import prepare_node_devices
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import OperatingError
 from rucket.observe.log import configure_logging, get_logger
@@ -33,7 +28,7 @@ from rucket.store.reserve import Reserve
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
-    from rucket.daemon.settings import Settings
+    from rucket.config.settings import Settings
 
 _log = get_logger(__name__)
 

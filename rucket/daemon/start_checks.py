@@ -10,22 +10,20 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.cluster.consensus.engine import check_engine
-from rucket.daemon.devices import check_node_devices
-from rucket.daemon.member_log import shared_sealing_key
-from rucket.daemon.member_search import build_finder
+from rucket.daemon.membership.discovery import build_finder
 from rucket.daemon.preflight import (
     check_addresses,
     check_encryption_keys,
     check_member_addresses,
-    check_mounts,
     check_open_files,
-    check_ownership,
     check_tls,
-    is_in_use,
 )
+from rucket.daemon.wiring.replicated_log import shared_sealing_key
+from rucket.datadir.access import check_mounts, check_ownership, is_in_use
+from rucket.devices.node_devices import check_node_devices
 
 if TYPE_CHECKING:
-    from rucket.daemon.settings import Settings
+    from rucket.config.settings import Settings
 
 
 def check_machine(settings: Settings) -> Settings:

@@ -38,7 +38,7 @@ from rucket.store.index.row_stamps import SIZE_BYTES, RowStamps
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from rucket.daemon.settings import Settings
+    from rucket.config.settings import Settings
     from rucket.ports.clock import Clock
 
 ROLE_MODULES: Final = {

@@ -17,8 +17,8 @@ from rucket.runtime.asyncio_tasks import AsyncioTasks
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from rucket.config.settings import ServerSettings
     from rucket.daemon.child import StopSignal
-    from rucket.daemon.settings import ServerSettings
     from rucket.net.http.server import HttpServer
     from rucket.ports.tasks import Tasks
 

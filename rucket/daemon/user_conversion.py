@@ -1,4 +1,4 @@
-"""Drives the conversion of users to facts after an upgrade (`rucket.state.user_conversion`)."""
+"""Converts users to facts after an upgrade (`rucket.state.rules.user_conversion`)."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from rucket.model.errors import OperatingError
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.state.commands import ConvertUsers
 from rucket.state.entities import has_entities
-from rucket.state.user_conversion import has_users_to_convert
+from rucket.state.rules.user_conversion import has_users_to_convert
 
 if TYPE_CHECKING:
     from collections.abc import Callable

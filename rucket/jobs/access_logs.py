@@ -29,20 +29,20 @@ from rucket.model.configurations import (
 )
 from rucket.model.errors import EncryptionKeyError, InvalidTargetBucketForLogging, S3Error
 from rucket.ports.jobs import JobName
-from rucket.service import objects
 from rucket.service.authorization.decision import Reason, decide
 from rucket.service.authorization.requester import LOG_DELIVERY_SERVICE, Requester
-from rucket.service.new_objects import ObjectDescription, RequestedAcl, new_metadata
-from rucket.service.users import account_id_of
+from rucket.service.identity.users import account_id_of
+from rucket.service.s3 import objects
+from rucket.service.s3.new_objects import ObjectDescription, RequestedAcl, new_metadata
 from rucket.state.commands import WriteCondition
 from rucket.state.rows import find_bucket
-from rucket.wire.body import NO_BODY, ChecksummedBody, NoBody
-from rucket.wire.log_targets import acl_of_logs, find_target
-from rucket.wire.operation import S3Request
-from rucket.wire.request_conditions import access_of
-from rucket.wire.request_target import NO_PARAMETERS
-from rucket.wire.server_side_encryption import encryption_of_write
-from rucket.wire.timestamps import MONTHS
+from rucket.wire.http.request_target import NO_PARAMETERS
+from rucket.wire.http.timestamps import MONTHS
+from rucket.wire.s3.protocol.body import NO_BODY, ChecksummedBody, NoBody
+from rucket.wire.s3.protocol.operation import S3Request
+from rucket.wire.s3.protocol.request_conditions import access_of
+from rucket.wire.s3.protocol.server_side_encryption import encryption_of_write
+from rucket.wire.s3.validation.log_targets import acl_of_logs, find_target
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -9,9 +9,9 @@ doesn't look like garbage stops everything.
 An orphan is a blob that the index does not know: its gateway died or got no response between the
 write and the commit, or this node missed its deletion. Each node searches its own devices and
 deletes only its own bytes. The age of a blob only selects candidates. The log decides whether a
-candidate may be deleted (`rucket.state.abandoned_blobs`), so a wrong clock cannot lose data. Before
-that, every row that could reference a candidate is read: a damaged index can be rebuilt, but a
-deleted blob cannot.
+candidate may be deleted (`rucket.state.rules.abandoned_blobs`), so a wrong clock cannot lose data.
+Before that, every row that could reference a candidate is read: a damaged index can be rebuilt, but
+a deleted blob cannot.
 """
 
 from __future__ import annotations
@@ -27,12 +27,12 @@ from rucket.model.names import BlobId
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 from rucket.service.commits import committed, new_commit_id
-from rucket.state.abandoned_blobs import ABANDONS_BLOBS
 from rucket.state.blob_users import BlobUserSearch
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import AbandonBlobs, ClearLeftovers, ForgetGarbage
 from rucket.state.row_contents import decode_row, row_problems
 from rucket.state.rows import applied_position
+from rucket.state.rules.abandoned_blobs import ABANDONS_BLOBS
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
@@ -251,7 +251,8 @@ async def _abandon(gateway: Gateway, blob_ids: Sequence[BlobId]) -> int:
 
 
 async def clear_leftovers(gateway: Gateway) -> int:
-    """Has the node remove some of the rows that commands have left (`rucket.state.leftover_rules`).
+    """Has the node remove some of the rows that commands have left
+    (`rucket.state.deferred_deletions`).
 
     Returns:
         1 if there was, and may be more.

@@ -7,7 +7,7 @@ object is never touched, and locks hold. Versions still to be replicated wait. A
 begins again; finished actions aren't due any more.
 
 Of several due actions on a version, permanent deletion comes first, then the coldest class, then a
-delete marker. `rucket.service.lifecycle_rules` says when something is due.
+delete marker. `rucket.service.s3.lifecycle_rules` says when something is due.
 Source: S3 User Guide, "Managing your storage lifecycle", "How Amazon S3 handles conflicts in
 lifecycle configurations".
 """
@@ -30,10 +30,10 @@ from rucket.service.bucket_replication.status import (
     awaits_replication,
     awaits_replication_elsewhere,
 )
-from rucket.service.buckets import every_bucket
-from rucket.service.content_moving import move_to_class
 from rucket.service.geo.placement import is_at_home
-from rucket.service.lifecycle_rules import (
+from rucket.service.s3.buckets import every_bucket
+from rucket.service.s3.content_moving import move_to_class
+from rucket.service.s3.lifecycle_rules import (
     DAY_MS,
     BucketRules,
     RankedVersion,
@@ -42,10 +42,10 @@ from rucket.service.lifecycle_rules import (
     is_below,
     rules_of,
 )
-from rucket.service.multipart import UploadName, abort_upload
-from rucket.service.objects import Deletion, delete_object
-from rucket.service.upload_listing import UploadQuery, list_uploads
-from rucket.service.version_listing import ListedVersion, VersionQuery, list_versions
+from rucket.service.s3.multipart import UploadName, abort_upload
+from rucket.service.s3.objects import Deletion, delete_object
+from rucket.service.s3.upload_listing import UploadQuery, list_uploads
+from rucket.service.s3.version_listing import ListedVersion, VersionQuery, list_versions
 from rucket.state.commands import DeleteCondition
 from rucket.state.object_versions import VERSIONING_ENABLED, name_of
 

@@ -6,10 +6,10 @@
           ^                                                                          │
           └────────── a command, once a second, or after `RECORDS_UNNOTED_MAX` <─────┘
 
-The position is a stream in the index (`rucket.state.stream_rules`): every node of a cluster knows
-it, and a new leader goes on from there. Each record is worked on at least once, and in the order of
-the log: records since the last note are worked on again after a crash or an election. The log is
-kept from the position on, up to a bound (`rucket.store.log_cursors`).
+The position is a stream in the index (`rucket.state.rules.stream_rules`): every node of a cluster
+knows it, and a new leader goes on from there. Each record is worked on at least once, and in the
+order of the log: records since the last note are worked on again after a crash or an election. The
+log is kept from the position on, up to a bound (`rucket.store.log_cursors`).
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from rucket.service.commits import committed
 from rucket.state.commands import EndStream, NoteStream, decode_command
 from rucket.state.outcomes import IDLE_COUNT_MIN, first_kept, idle_between
 from rucket.state.rows import applied_position
-from rucket.state.stream_rules import is_about_streams, stream_position
+from rucket.state.rules.stream_rules import is_about_streams, stream_position
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

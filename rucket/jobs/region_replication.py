@@ -53,7 +53,7 @@ from rucket.state.commands import NoteStream, StreamNote, decode_command
 from rucket.state.entity_kinds import KINDS
 from rucket.state.outcomes import IDLE_COUNT_MIN, first_kept, idle_between
 from rucket.state.rows import applied_position
-from rucket.state.stream_rules import is_about_streams, stream_note, stream_position
+from rucket.state.rules.stream_rules import is_about_streams, stream_note, stream_position
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from rucket.model.errors import LogPositionLostError
 from rucket.model.hlc import physical_ms_of
 from rucket.state.rows import applied_position
-from rucket.state.stream_rules import stream_position
+from rucket.state.rules.stream_rules import stream_position
 
 if TYPE_CHECKING:
     from rucket.model.records import StreamPosition

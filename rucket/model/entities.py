@@ -40,7 +40,7 @@ class Entity(Record, frozen=True):
         hlc: the timestamp of the write.
         inferred_hlc: 0 for an explicit write. Otherwise the value was inferred from a whole record
             with this timestamp, and `hlc` is that of the newest explicit write that the value
-            supersedes (`rucket.state.whole_users`).
+            supersedes (`rucket.state.users.whole_users`).
     """
 
     key: EntityKey

@@ -27,8 +27,8 @@
         ├── LogFailedError       the log could not be made durable; the node must stop
         └── CommitUnknownError   the node went away; the command may or may not have happened
 
-An ``S3Error`` knows nothing of HTTP: ``rucket.wire.error_document`` holds the one table from class
-to status and message. Source: the S3 API Reference, "Error responses".
+An ``S3Error`` knows nothing of HTTP: ``rucket.wire.s3.protocol.error_document`` holds the one table
+from class to status and message. Source: the S3 API Reference, "Error responses".
 """
 
 from __future__ import annotations

@@ -321,7 +321,7 @@ class User(Record, frozen=True):
 
     Attributes:
         account_id: 12 digits that never change; where it is empty, the account follows from the
-            canonical id (`rucket.service.users`).
+            canonical id (`rucket.service.identity.users`).
         iam: of a user below an account; None for the root of one.
         is_disabled: whether access keys of the user, and of all below the account, open nothing.
     """
@@ -462,7 +462,7 @@ class AccessKey(Record, frozen=True):
     """An access key.
 
     Attributes:
-        sealed_secret: ciphertext (`rucket.service.users` opens it).
+        sealed_secret: ciphertext (`rucket.service.identity.users` opens it).
         sealed_for: the name that the user had then; empty if it is still the same.
         user_created_hlc: when its user was created, which distinguishes users that had the same
             id. It is 0 for a key from before cluster version 4.

@@ -1,7 +1,7 @@
 """The `MemberTransport` port on TCP: messages between the members of a cluster, over TLS.
 
 Certificates prove who is there (`rucket.net.member_identity`); then both sides say hello
-(`rucket.net.member_hello`). Messages are framed as `rucket.net.framed_connection` says.
+(`rucket.net.member_handshake`). Messages are framed as `rucket.net.framed_connection` says.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from typing_extensions import override
 
 from rucket.net.acceptor import ACCEPTED_AT_ONCE, Acceptor, first_bytes, for_transport
 from rucket.net.framed_connection import FramedConnection, FramingFault
-from rucket.net.member_hello import MEMBER_FEATURE_LEVEL, UnknownHelloError, exchange_hellos
+from rucket.net.member_handshake import MEMBER_FEATURE_LEVEL, UnknownHelloError, exchange_hellos
 from rucket.net.member_identity import peer_name, server_name
 from rucket.net.refused_connections import Refusal, RefusedConnections, explain_certificate
 from rucket.ports.member_transport import MemberTransport

@@ -1,5 +1,5 @@
-"""The way to another region, over HTTP with TLS: the `OtherRegion` port (`rucket.wire.regions`
-answers).
+"""The way to another region, over HTTP with TLS: the `OtherRegion` port
+(`rucket.wire.internode.region_server` answers).
 
 A region may have several nodes. One is asked until it doesn't answer, then the next. How fast bytes
 go there is limited over all calls.

@@ -7,7 +7,8 @@ lines carry its ``request_id``, which the caller binds::
     log.warning("blob is corrupt", blob_id=blob_id)
 
 What libraries write through the standard library's ``logging`` comes out in the same form. Lines of
-several processes don't mix: each is one write. The access log is `rucket.daemon.access_log`.
+several processes don't mix: each is one write. The access log is
+`rucket.daemon.telemetry.access_log`.
 """
 
 from __future__ import annotations

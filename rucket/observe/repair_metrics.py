@@ -15,9 +15,9 @@ if TYPE_CHECKING:
 
 
 class RepairMetrics:
-    """Missing replicas and fragments, of this node (`rucket.cluster.replica_repair`) and of others
-    that are away (`rucket.cluster.absent_copies`); excess copies (`rucket.cluster.excess_copies`);
-    re-encoding (`rucket.jobs.refitting`).
+    """Missing replicas and fragments, of this node (`rucket.cluster.blobs.replica_repair`) and of
+    others that are away (`rucket.cluster.blobs.missing_replicas`); excess copies
+    (`rucket.cluster.blobs.surplus_replicas`); re-encoding (`rucket.jobs.reencoding`).
 
     Args:
         tell: receives the report of this node at the start, and whenever the report changes.

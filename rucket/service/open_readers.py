@@ -19,7 +19,7 @@ A node of a cluster is *stalled* while its index does not advance and it cannot 
 for example because its disk is full. New reads wait for that barrier, so they will not use the
 present snapshot. A process of a stalled node that has no open reads therefore publishes the
 timestamp of its index plus one, and the node stops holding back garbage collection
-(`rucket.cluster.cluster_read_floor`).
+(`rucket.cluster.gc_watermark`).
 """
 
 from __future__ import annotations

@@ -1,0 +1,1 @@
+"""The deterministic state machine: commands, index rows, and `apply`. It performs no I/O."""

@@ -15,22 +15,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.ports.index import Table
-from rucket.state import (
-    bucket_merging,
-    bucket_rules,
-    cluster_rules,
-    encryption_rules,
-    entity_rules,
-    extent_rules,
-    multipart_rules,
-    object_rules,
-    stream_rules,
-    tombstones,
-    user_commands,
-    user_conversion,
-    version_merging,
-)
-from rucket.state.abandoned_blobs import abandon_blobs, late_commit_refusal
+from rucket.state import tombstones
 from rucket.state.batched_rows import BatchedRows
 from rucket.state.commands import (
     AbandonBlobs,
@@ -76,9 +61,24 @@ from rucket.state.commands import (
     RewrapDataKey,
     decode_command,
 )
-from rucket.state.leftover_rules import REMOVAL_LIMITS, Removal
+from rucket.state.deferred_deletions import REMOVAL_LIMITS, Removal
 from rucket.state.outcomes import Committed, idle_row
 from rucket.state.rows import put_applied_position
+from rucket.state.rules import (
+    bucket_merging,
+    bucket_rules,
+    cluster_rules,
+    encryption_rules,
+    entity_rules,
+    extent_rules,
+    multipart_rules,
+    object_rules,
+    stream_rules,
+    user_commands,
+    user_conversion,
+    version_merging,
+)
+from rucket.state.rules.abandoned_blobs import abandon_blobs, late_commit_refusal
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

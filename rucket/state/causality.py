@@ -1,7 +1,7 @@
 """Causality: the order of writes where several regions write the same keys. Pure.
 
 The last writer wins: by stamp, and of two with the same one by version id, whose first byte tells
-the region (`rucket.daemon.geo_settings`). A writer has seen a version if its region had it: then
+the region (`rucket.config.geo`). A writer has seen a version if its region had it: then
 it was replaced on purpose. If not, both were written at the same time, and one of them loses.
 """
 

@@ -14,7 +14,6 @@ import msgspec
 
 from rucket.model.records import NULL_VERSION, VersionName
 from rucket.ports.index import Table
-from rucket.state.bucket_merging import bucket_state, removed_hlc_of
 from rucket.state.commands import (
     ChangeObject,
     CompleteMultipartUpload,
@@ -36,9 +35,10 @@ from rucket.state.commands import (
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.registers import Kind, find_register
 from rucket.state.rows import OBJECT, find_object_with_content, prefix_end, versions_prefix
+from rucket.state.rules.bucket_merging import bucket_state, removed_hlc_of
+from rucket.state.rules.user_commands import is_resent
 from rucket.state.tombstones import find_conflict, find_tombstone
-from rucket.state.user_commands import is_resent
-from rucket.state.user_facts import USER_KINDS
+from rucket.state.users.user_facts import USER_KINDS
 
 if TYPE_CHECKING:
     from rucket.model.entities import EntityKey

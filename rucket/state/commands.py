@@ -15,7 +15,7 @@ decodes.
 the others need. It is empty on a server that is the only region.
 
 `blobs_begun_hlc` is a timestamp of the log at which the command's new blobs did not exist yet. It
-is 0 if the command has no new blobs (`rucket.state.abandoned_blobs`).
+is 0 if the command has no new blobs (`rucket.state.rules.abandoned_blobs`).
 """
 
 from __future__ import annotations
@@ -583,7 +583,7 @@ class GiveBucket(Record, frozen=True, tag=36):
 
 class AbandonBlobs(Record, frozen=True, tag=37):
     """Prevents later commands from introducing these blobs, so that a node can delete them as
-    orphans (`rucket.state.abandoned_blobs`). Requires cluster version 4.
+    orphans (`rucket.state.rules.abandoned_blobs`). Requires cluster version 4.
     """
 
     commit_id: Id
@@ -606,7 +606,7 @@ class MergeEntities(Record, frozen=True, tag=39):
 
 
 class ConvertUsers(Record, frozen=True, tag=40):
-    """Converts the next batch of users to facts (`rucket.state.user_conversion`)."""
+    """Converts the next batch of users to facts (`rucket.state.rules.user_conversion`)."""
 
     commit_id: Id
 
@@ -661,7 +661,7 @@ _encoder = msgspec.msgpack.Encoder()
 _decode = msgspec.msgpack.Decoder(Command).decode
 _decoders: dict[int, Callable[[memoryview], Command]] = {1: _decode, 2: _decode}
 """By format_version: the decoder of its commands. Those of 1 and 2 look the same, but differ in
-long removals (`rucket.state.leftover_rules`).
+long removals (`rucket.state.deferred_deletions`).
 """
 
 _newest_tag = max(kind.__struct_config__.tag for kind in get_args(Command))

@@ -14,8 +14,8 @@ from rucket.ports.index import Table
 from rucket.state.entities import kind_prefix
 from rucket.state.last_access_settings import LAST_ACCESS_SETTING
 from rucket.state.rows import prefix_end
-from rucket.state.user_facts import USER_KINDS
-from rucket.state.user_view import UserView
+from rucket.state.users.user_facts import USER_KINDS
+from rucket.state.users.user_view import UserView
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -17,7 +17,7 @@ from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 from rucket.state.commands import NoteStream, StreamNote
 from rucket.state.rows import MOVING_PAUSED
-from rucket.state.stream_rules import stream_notes
+from rucket.state.rules.stream_rules import stream_notes
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -36,7 +36,7 @@ from rucket.state.rows import (
 if TYPE_CHECKING:
     from rucket.model.records import BucketStatistics, Content, ObjectMetadata
     from rucket.ports.index import Snapshot, Transaction
-    from rucket.state.leftover_rules import Removal
+    from rucket.state.deferred_deletions import Removal
 
 VERSIONING_ENABLED = "Enabled"
 VERSIONING_SUSPENDED = "Suspended"

@@ -39,7 +39,7 @@ from rucket.state.outcomes import (
     is_idle_key,
 )
 from rucket.state.tombstones import decode_history_key
-from rucket.state.user_view import user_row_problems
+from rucket.state.users.user_view import user_row_problems
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

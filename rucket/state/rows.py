@@ -336,7 +336,7 @@ def access_key_attribute(user_name: str, access_key_id: str = "") -> bytes:
 
 
 # Every request reads the row of its bucket, and nearly always that of the request before. Rows of
-# objects that are read often come as the same bytes (`rucket.store.index.remembering_reader`).
+# objects that are read often come as the same bytes (`rucket.store.index.caching_reader`).
 _bucket = lru_cache(maxsize=_REMEMBERED_BUCKETS_MAX)(BUCKET.decode)
 _object = lru_cache(maxsize=_REMEMBERED_OBJECTS_MAX)(OBJECT.decode)
 

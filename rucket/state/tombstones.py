@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from rucket.model.records import Content, ObjectMetadata, Tombstone
     from rucket.ports.index import Snapshot, Transaction
     from rucket.state.commands import ForgetHistory
-    from rucket.state.leftover_rules import Removal
+    from rucket.state.deferred_deletions import Removal
 
 _U64 = struct.Struct(">Q")
 _U64_MAX = 2**64 - 1

@@ -1,6 +1,6 @@
 """Cursors of the consumers of the log: small files, one for each. The log keeps records that a
 consumer hasn't read. Streams, which all nodes of a cluster have to know, are in the index instead
-(`rucket.state.stream_rules`).
+(`rucket.state.rules.stream_rules`).
 
 ::
 
@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.ports.index import IndexReader
-from rucket.state.stream_rules import OF_OTHER_LOGS, stream_positions
+from rucket.state.rules.stream_rules import OF_OTHER_LOGS, stream_positions
 from rucket.store.small_documents import DocumentFormat, names_in
 
 if TYPE_CHECKING:

@@ -31,29 +31,14 @@ from rucket.model.errors import (
 )
 from rucket.ports.asgi import FORWARDED_BUCKET, ClientGoneError
 from rucket.service.authorization.requester import ANONYMOUS
-from rucket.service.buckets import check_expected_owner
+from rucket.service.capacity_health import RoomHealth
 from rucket.service.geo.placement import placement_of
 from rucket.service.index_prefetch import fetch
 from rucket.service.quorum_health import QuorumHealth
-from rucket.service.room_health import RoomHealth
+from rucket.service.s3.buckets import check_expected_owner
 from rucket.state.rows import find_bucket
-from rucket.wire import admin, iam, s3_control
-from rucket.wire.authentication import authenticate, authenticate_account
-from rucket.wire.body import NO_BODY, RequestBody, read_promises, read_small
-from rucket.wire.cors import cors_headers
-from rucket.wire.distant_requests import answer_near_or_far
-from rucket.wire.error_document import marker_headers, render, status_of
-from rucket.wire.exchange import Exchange, close_pieces
-from rucket.wire.object_request import read_rows_of
-from rucket.wire.operating_answers import passing_answer
-from rucket.wire.operation import S3Request, S3Response
-from rucket.wire.request_observer import (
-    WEBSITE_OPERATION,
-    QuietObserver,
-    RequestObserver,
-    RequestReport,
-)
-from rucket.wire.request_target import (
+from rucket.wire.admin import api as admin
+from rucket.wire.http.request_target import (
     NO_PARAMETERS,
     NamedBucket,
     RequestTarget,
@@ -61,13 +46,30 @@ from rucket.wire.request_target import (
     parse_query,
     resolve_path,
 )
-from rucket.wire.routing import PREFLIGHT, find_route
+from rucket.wire.http.url_headers import with_carried_headers
+from rucket.wire.iam import api as iam
+from rucket.wire.s3 import s3_control
+from rucket.wire.s3.authentication import authenticate, authenticate_account
+from rucket.wire.s3.cross_region.request_routing import answer_near_or_far
+from rucket.wire.s3.exchange import Exchange, close_pieces
+from rucket.wire.s3.objects.object_request import read_rows_of
+from rucket.wire.s3.operational_errors import passing_answer
+from rucket.wire.s3.protocol.body import NO_BODY, RequestBody, read_promises, read_small
+from rucket.wire.s3.protocol.cors import cors_headers
+from rucket.wire.s3.protocol.error_document import marker_headers, render, status_of
+from rucket.wire.s3.protocol.operation import S3Request, S3Response
+from rucket.wire.s3.protocol.request_observer import (
+    WEBSITE_OPERATION,
+    QuietObserver,
+    RequestObserver,
+    RequestReport,
+)
+from rucket.wire.s3.protocol.unsupported_headers import refuse_unsupported_headers
+from rucket.wire.s3.routing import PREFLIGHT, find_route
+from rucket.wire.s3.slow_responses import SILENCE_S_MAX, answer_in_time
+from rucket.wire.s3.website.endpoint import show_error, show_page
+from rucket.wire.s3.website.error_pages import error_page
 from rucket.wire.sigv4.canonical_request import SignedRequest
-from rucket.wire.slow_answers import SILENCE_S_MAX, answer_in_time
-from rucket.wire.unsupported_headers import refuse_unsupported_headers
-from rucket.wire.url_headers import with_carried_headers
-from rucket.wire.website import show_error, show_page
-from rucket.wire.website_pages import error_page
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Mapping
@@ -75,8 +77,8 @@ if TYPE_CHECKING:
     from rucket.ports.asgi import Application, Receive, Scope, Send
     from rucket.service.authorization.requester import Requester
     from rucket.service.gateway import Gateway
-    from rucket.wire.operation import Body
-    from rucket.wire.request_target import QueryParameters
+    from rucket.wire.http.request_target import QueryParameters
+    from rucket.wire.s3.protocol.operation import Body
     from rucket.wire.sigv4.signature import SigningContext
 
 HEALTH_PREFIX = b"/minio/health/"

@@ -23,8 +23,8 @@ from rucket.model.configurations import (
     encode_configuration,
 )
 from rucket.model.records import Content, ObjectMetadata, VersionName
-from rucket.service.objects import Deletion, delete_objects
-from rucket.service.version_listing import ListedVersion, VersionQuery, list_versions
+from rucket.service.s3.objects import Deletion, delete_objects
+from rucket.service.s3.version_listing import ListedVersion, VersionQuery, list_versions
 from rucket.state.commands import CreateBucket, PutObject
 from rucket.state.object_versions import VERSIONING_ENABLED, name_of
 from rucket.state.outcomes import Committed

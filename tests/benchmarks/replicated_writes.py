@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from rucket.cluster.replicated_blobs import ReplicatedBlobs
+from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
 from tests.certificates import write_certificate
@@ -25,7 +25,7 @@ from tests.unit.cluster.loopback_cluster import HOST, Node, ServiceLoop, members
 if TYPE_CHECKING:
     from multiprocessing.connection import Connection
 
-    from rucket.net.copies_client import CopiesClient
+    from rucket.net.replica_client import CopiesClient
 
 MIB = 1024 * 1024
 

@@ -23,11 +23,11 @@ from pathlib import Path
 
 from loadtests.bench.gate import Cost
 from loadtests.bench.yardstick import measure_yardstick_s
-from rucket.daemon.build import build_bucket_logs, build_gateway, build_node
-from rucket.daemon.devices import prepare_node_devices
+from rucket.config.sources import load_settings
 from rucket.daemon.process import spare_memory
-from rucket.daemon.request_recorder import RequestRecorder
-from rucket.daemon.settings_sources import load_settings
+from rucket.daemon.telemetry.request_recorder import RequestRecorder
+from rucket.daemon.wiring.build import build_bucket_logs, build_gateway, build_node
+from rucket.devices.node_devices import prepare_node_devices
 from rucket.ports.asgi import Application, Message, Scope
 from rucket.store.index.row_stamps import SIZE_BYTES, RowStamps
 from rucket.wire.app import make_app

@@ -89,7 +89,9 @@ class Figures:
 
 
 class Node:
-    """A node's log, index and store in `directory`, as `rucket.daemon.build` puts them together."""
+    """A node's log, index and store in `directory`, as `rucket.daemon.wiring.build` puts them
+    together.
+    """
 
     def __init__(self, directory: Path, log_users: Sequence[NeedsLog] = ()) -> None:
         disk = OsDisk()

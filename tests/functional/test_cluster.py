@@ -26,10 +26,10 @@ if TYPE_CHECKING:
 NAMES = ("one", "two", "three")
 PATIENCE_S = 60.0
 QUICK_REBALANCING = {
-    "rucket.cluster.absent_copies.RECOUNT_S": 1.0,
-    "rucket.cluster.surplus_removal.SETTLED_S": 6.0,
-    "rucket.cluster.excess_copies.RETRY_S": 2.0,
-    "rucket.jobs.refitting.RETRY_S": 2.0,
+    "rucket.cluster.blobs.missing_replicas.RECOUNT_S": 1.0,
+    "rucket.cluster.blobs.surplus_removal.SETTLED_S": 6.0,
+    "rucket.cluster.blobs.surplus_replicas.RETRY_S": 2.0,
+    "rucket.jobs.reencoding.RETRY_S": 2.0,
 }
 """Timers for clusters whose nodes change: with its own, a node takes 30 s or more to leave."""
 

@@ -118,7 +118,7 @@ def test_a_device_that_hangs_is_noticed(tmp_path: Path) -> None:
     server = RucketProcess(tmp_path / "server", config)
     server.timers = {
         "rucket.runtime.asyncio_tasks.AsyncioTasks.__init__.device_patience_s": DEVICE_PATIENCE_S,
-        "rucket.daemon.devices.DEVICE_PATIENCE_S": DEVICE_PATIENCE_S,
+        "rucket.devices.node_devices.DEVICE_PATIENCE_S": DEVICE_PATIENCE_S,
     }
     with server, ThreadPoolExecutor(1) as threads:
         client = _client(server, NOTICED_S_MAX)

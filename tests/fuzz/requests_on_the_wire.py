@@ -15,24 +15,25 @@ from rucket.net.http.proxy_header import (
     MalformedProxyHeaderError,
     parse_proxy_header,
 )
-from rucket.service.continuation_tokens import make_token, read_token
 from rucket.service.gateway import HostNames
-from rucket.wire import admin, byte_ranges, preconditions
-from rucket.wire.admin_documents import decode_document
-from rucket.wire.checksums import parse_declared_checksum
-from rucket.wire.copy_source import CopySource, parse_copy_source
-from rucket.wire.header_text import decode_text, encode_text, readable_header
-from rucket.wire.headers import parse_content_length, parse_content_md5
-from rucket.wire.listings import parse_limit, parse_url_encoding
-from rucket.wire.percent_encoding import percent_decode, uri_encode
-from rucket.wire.request_target import parse_query, resolve_target
+from rucket.service.s3.continuation_tokens import make_token, read_token
+from rucket.wire.admin import api as admin
+from rucket.wire.admin.documents import decode_document
+from rucket.wire.http.headers import parse_content_length, parse_content_md5
+from rucket.wire.http.percent_encoding import percent_decode, uri_encode
+from rucket.wire.http.request_target import parse_query, resolve_target
+from rucket.wire.http.timestamps import format_http_date, parse_http_date
+from rucket.wire.s3.protocol import byte_ranges, preconditions
+from rucket.wire.s3.protocol.checksums import parse_declared_checksum
+from rucket.wire.s3.protocol.copy_source import CopySource, parse_copy_source
+from rucket.wire.s3.protocol.header_text import decode_text, encode_text, readable_header
+from rucket.wire.s3.protocol.listings import parse_limit, parse_url_encoding
+from rucket.wire.s3.protocol.user_metadata import collect_user_metadata
 from rucket.wire.sigv2 import authentication as version_2
 from rucket.wire.sigv4 import header_auth, presigned_url
 from rucket.wire.sigv4.canonical_request import SignedRequest, canonical_query
 from rucket.wire.sigv4.chunked_payload import ChunkedPayloadDecoder
 from rucket.wire.sigv4.payload_hash import PayloadKind
-from rucket.wire.timestamps import format_http_date, parse_http_date
-from rucket.wire.user_metadata import collect_user_metadata
 from rucket.wire.xml.reader import (
     CompleteMultipartUpload,
     Delete,

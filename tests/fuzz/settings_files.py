@@ -6,7 +6,7 @@ import tempfile
 from contextlib import suppress
 from pathlib import Path
 
-from rucket.daemon.settings_sources import load_settings
+from rucket.config.sources import load_settings
 from rucket.model.errors import ConfigurationError
 from tests.fuzz.decoder import Decoder
 

@@ -14,19 +14,19 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.daemon.key_register import decode_register, encode_register
+from rucket.datadir.key_registry import decode_register, encode_register
 from rucket.model.crc32c import crc32c
 from rucket.model.encryption import decode_encryption_record, encode_encryption_record
 from rucket.model.errors import CorruptionError, EncryptionKeyError, UnknownFormatError
 from rucket.model.records import AccessKey
 from rucket.net import commit_protocol
 from rucket.net.framed_connection import FramedConnection
-from rucket.net.member_hello import decode_member_hello, encode_member_hello
+from rucket.net.member_handshake import decode_member_hello, encode_member_hello
 from rucket.ports.transport import ConnectionLostError
 from rucket.service.encryption.chunks import StreamOpener, StreamSealer
 from rucket.service.encryption.key_ring import KeyRing, MasterKey, new_data_key
+from rucket.service.identity.sealed_secrets import SecretSealer
 from rucket.service.reading import ByteSpan
-from rucket.service.sealed_secrets import SecretSealer
 from rucket.state import rows
 from rucket.state.commands import MalformedCommandError, decode_command, encode_command
 from rucket.state.outcomes import (

@@ -14,8 +14,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from rucket.daemon.key_register import decode_register
-from rucket.daemon.member_register import MEMBERS
+from rucket.datadir.key_registry import decode_register
+from rucket.datadir.member_registry import MEMBERS
 from rucket.model.crc32c import crc32c
 from rucket.model.encryption import EncryptionRecord, decode_encryption_record
 from rucket.state import rows

@@ -3,8 +3,8 @@ set. What their bytes are is in the files beside this one."""
 
 from __future__ import annotations
 
-from rucket.daemon.key_register import RegisteredKey, encode_register
-from rucket.daemon.member_register import MEMBERS
+from rucket.datadir.key_registry import RegisteredKey, encode_register
+from rucket.datadir.member_registry import MEMBERS
 from rucket.model.bind_address import BindAddress
 from rucket.model.configurations import Tag, encode_configuration
 from rucket.model.crc32c import crc32c
@@ -116,7 +116,7 @@ from rucket.state.outcomes import (
     encode_outcome_row,
     idle_row,
 )
-from rucket.state.user_facts import INLINE_POLICY
+from rucket.state.users.user_facts import INLINE_POLICY
 from rucket.store.backup_manifest import BACKUP_MANIFEST, BackupManifest
 from rucket.store.backups.blob_pieces import encode_piece
 from rucket.store.backups.manifest import CLUSTER_BACKUP, ClusterBackup, RowChunk, name_at

@@ -11,8 +11,8 @@ from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption
 from rucket.service.gateway import Gateway, ServiceSettings
-from rucket.state.abandoned_blobs import ABANDONS_BLOBS
 from rucket.state.commands import RaiseClusterVersion
+from rucket.state.rules.abandoned_blobs import ABANDONS_BLOBS
 from rucket.store.blobs.file_blobs import FileBlobs
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
 from rucket.store.store import Store

@@ -8,16 +8,17 @@ from typing import TYPE_CHECKING, TypeVar
 
 from rucket.model.errors import S3Error
 from rucket.model.records import Checksum
-from rucket.service import buckets, copying, multipart, objects, user_administration
 from rucket.service.authorization.decision import NOTHING_KNOWN, Access
 from rucket.service.authorization.requester import Requester
-from rucket.service.copying import CopyPlan, PartPlan
-from rucket.service.listing import ListingQuery, list_objects
-from rucket.service.multipart import RequestedPart, UploadName
-from rucket.service.new_objects import ObjectDescription, metadata_of
-from rucket.service.objects import Deletion, open_object
+from rucket.service.identity import user_administration
+from rucket.service.identity.user_administration import NewAccessKey, UserRequest
 from rucket.service.reading import ByteSpan, ContentStream
-from rucket.service.user_administration import NewAccessKey, UserRequest
+from rucket.service.s3 import buckets, copying, multipart, objects
+from rucket.service.s3.copying import CopyPlan, PartPlan
+from rucket.service.s3.listing import ListingQuery, list_objects
+from rucket.service.s3.multipart import RequestedPart, UploadName
+from rucket.service.s3.new_objects import ObjectDescription, metadata_of
+from rucket.service.s3.objects import Deletion, open_object
 from rucket.state.commands import WriteCondition
 from rucket.state.rows import find_bucket
 from tests.model.reference import ListedPage, ModelObject, Refused
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
 
     from rucket.model.records import BucketInfo, Content, ObjectMetadata
     from rucket.ports.index import Snapshot
-    from rucket.service.objects import StoredObject
+    from rucket.service.s3.objects import StoredObject
     from tests.model.node import Node
 
 T = TypeVar("T")

@@ -39,7 +39,7 @@ from tests.unit.collecting import collect_garbage
 from tests.unit.state.applied_log import recount
 
 if TYPE_CHECKING:
-    from rucket.service.multipart import UploadName
+    from rucket.service.s3.multipart import UploadName
 
 EXAMPLES = int(os.environ.get("RUCKET_MODEL_EXAMPLES", "30"))
 STEP_COUNT = 40

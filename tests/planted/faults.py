@@ -37,7 +37,7 @@ FAULTS = (
     PlantedFault(
         "answer before commit",
         "PutObject says 200 and sends the command to the log half a second later.",
-        "service/ingest.py",
+        "service/s3/ingest.py",
         """
 _commit_in_time = commit_new_blobs
 
@@ -91,7 +91,7 @@ SqliteIndexReader.snapshot = _old_snapshot
     PlantedFault(
         "lost listing entry",
         "The last entry of a full page is left out; the next page begins behind it.",
-        "service/listing.py",
+        "service/s3/listing.py",
         """
 _take_all = _PageScan._take_objects
 
@@ -111,7 +111,7 @@ _PageScan._take_objects = _take_all_but_one
     PlantedFault(
         "range off by one",
         "A range that ends within an object begins and ends a byte late.",
-        "wire/byte_ranges.py",
+        "wire/s3/protocol/byte_ranges.py",
         """
 _resolve_well = resolve_range
 
@@ -127,7 +127,7 @@ def resolve_range(header, size_bytes):
     PlantedFault(
         "lost update",
         "Conditional writes happen, whatever their condition.",
-        "state/object_rules.py",
+        "state/rules/object_rules.py",
         """
 _decide = write_refusal
 

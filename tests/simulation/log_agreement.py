@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Any, Final
 
-from rucket.cluster.replicated_log import NEXT_STATES
+from rucket.cluster.log.replicated_log import NEXT_STATES
 from tests.simulator.errors import SimulationError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rucket.cluster.replicated_log import ReplicatedLog
+    from rucket.cluster.log.replicated_log import ReplicatedLog
     from rucket.ports.log import LogEntry
 
 

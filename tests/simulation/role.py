@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Protocol
 
-from rucket.cluster.cluster_memory import BeginsAgainError
+from rucket.cluster.log.consensus_state import BeginsAgainError
 from rucket.model.errors import DeviceError, LogFailedError, StorageFullError
 from tests.simulator.errors import SimulationError
 

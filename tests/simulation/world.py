@@ -18,7 +18,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rucket.daemon.version_raising import raise_alone
+from rucket.daemon.membership.version_upgrade import raise_alone
 from rucket.jobs.compaction import PacedCompaction, named_blobs
 from rucket.jobs.event_delivery import STREAM, EventDelivery
 from rucket.jobs.garbage import GarbageCollector, garbage_job
@@ -28,8 +28,8 @@ from rucket.net.commit_server import CommitServer
 from rucket.net.remote_commits import RemoteCommits
 from rucket.ports.jobs import JobName
 from rucket.service.gateway import ConfiguredUser, Gateway, ServiceSettings
-from rucket.service.read_floor import publish_floor, publish_floor_often
-from rucket.state.stream_rules import stream_position
+from rucket.service.gc_watermark import publish_floor, publish_floor_often
+from rucket.state.rules.stream_rules import stream_position
 from rucket.store.blobs.blob_ids import packed_id_prefix
 from rucket.store.blobs.device_blobs import DeviceBlobs
 from rucket.store.blobs.device_marks import DeviceMarks, Mark
@@ -40,7 +40,7 @@ from rucket.store.blobs.node_blobs import BlobDevice, NodeBlobs
 from rucket.store.blobs.packed.compactor import Compactor
 from rucket.store.blobs.packed.packed_blobs import PackedBlobs
 from rucket.store.blobs.packed.segment_writer import WriterPorts
-from rucket.store.index.remembering_reader import RememberingReader
+from rucket.store.index.caching_reader import RememberingReader
 from rucket.store.index.stamping_index import StampingIndex
 from rucket.store.lease_files import LeaseFile, LeaseFiles
 from rucket.store.log_cursors import LogCursors, LogNeededByCursors, LogNeededByStreams
@@ -71,7 +71,7 @@ if TYPE_CHECKING:
     from rucket.ports.random import Random
     from rucket.store.store import NeedsLog
     from rucket.store.sync_strategy import SyncStrategy
-    from rucket.wire.request_observer import RequestReport
+    from rucket.wire.s3.protocol.request_observer import RequestReport
     from tests.simulation.world_settings import WorldSettings
     from tests.simulator.trace import Trace
 

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Index
     from rucket.ports.log import Log
     from rucket.service.gateway import Gateway
-    from rucket.wire.request_observer import RequestObserver
+    from rucket.wire.s3.protocol.request_observer import RequestObserver
 
     AppMaker = Callable[[Gateway, RequestObserver], Application]
     LogWrapper = Callable[[Log], Log]

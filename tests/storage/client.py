@@ -8,10 +8,10 @@ from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import Content, Extent, ObjectMetadata
 from rucket.ports.index import Table
 from rucket.service.commits import committed
-from rucket.service.copying import CopyPlan, copy_object
-from rucket.service.multipart import UploadName, create_upload, put_part
-from rucket.service.new_objects import ObjectDescription, metadata_of
-from rucket.service.objects import Deletion, delete_object, put_object
+from rucket.service.s3.copying import CopyPlan, copy_object
+from rucket.service.s3.multipart import UploadName, create_upload, put_part
+from rucket.service.s3.new_objects import ObjectDescription, metadata_of
+from rucket.service.s3.objects import Deletion, delete_object, put_object
 from rucket.state.commands import (
     ChosenPart,
     CompleteMultipartUpload,

@@ -1,7 +1,7 @@
 """A store on a simulated machine: log, index, blobs, and the gateways that write through them.
 
-What puts the parts together is what `rucket.daemon.build` does, in one process: a power cut, or a
-``kill -9`` of the supervisor, ends all of them at once.
+What puts the parts together is what `rucket.daemon.wiring.build` does, in one process: a power cut,
+or a ``kill -9`` of the supervisor, ends all of them at once.
 """
 
 from __future__ import annotations

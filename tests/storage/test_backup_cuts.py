@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.daemon.backup import BackupSource, write_backup
-from rucket.daemon.offline_check import no_progress
-from rucket.daemon.restore import verify_backup
+from rucket.backup.node_backup import BackupSource, write_backup
+from rucket.backup.restore import verify_backup
 from rucket.model.errors import CorruptionError
 from rucket.model.names import BlobId
 from rucket.ports.index import Table
+from rucket.recovery.verify import no_progress
 from rucket.state.rows import put_applied_position
 from rucket.store.backup_manifest import read_manifest
 from tests.storage.images import Camera, Image, blank_image, restore
@@ -39,8 +39,8 @@ _READING = ("read", "open", "list", "size", "look", "free", "try", "go on")
 SITES = [
     site
     for site in sites_in_source(
-        "daemon/backup.py",
-        "daemon/backup_files.py",
+        "backup/node_backup.py",
+        "backup/node_files.py",
         "store/small_documents.py",
         "store/checkpoints/files.py",
         "store/blobs/file_blobs.py",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.daemon.data_directory import DataDirectory
+from rucket.datadir.data_directory import DataDirectory
 from tests.simulator.process import SimulatedRandom
 from tests.storage.images import Camera, Image, blank_image, restore
 from tests.storage.survivors import Thoroughness, after_power_cut

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.daemon.key_register import KeyRegister
+from rucket.datadir.key_registry import KeyRegister
 from rucket.model.errors import CorruptionError
 from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.store.log_cursors import LogCursors
@@ -86,7 +86,7 @@ ALL_SITES = sites_in_source(
     "store/small_documents.py",
     "store/log_cursors.py",
     "store/scrub_cursor_file.py",
-    "daemon/key_register.py",
+    "datadir/key_registry.py",
 )
 SITES_OF_NEW_FILES = [site for site in ALL_SITES if site.function.endswith(".make_small_file")]
 SITES = [site for site in ALL_SITES if site not in SITES_OF_NEW_FILES]

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.daemon.offline_acceptance import begin_log_behind
 from rucket.model.errors import CorruptionError
+from rucket.recovery.accept_index import begin_log_behind
 from rucket.state.rows import put_applied_position
 from rucket.store.checkpoints.files import list_checkpoints, write_checkpoint
 from rucket.store.checkpoints.keeping import forget_checkpoints_after

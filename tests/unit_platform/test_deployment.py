@@ -5,8 +5,8 @@ import subprocess
 import sys
 from typing import Any
 
-from rucket.daemon.cluster_settings import ClusterSettings
-from rucket.daemon.geo_settings import GeoSettings
+from rucket.config.cluster import ClusterSettings
+from rucket.config.geo import GeoSettings
 
 
 def given(stack: str, **changes: Any) -> dict[str, dict[str, Any]]:

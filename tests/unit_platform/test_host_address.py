@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from rucket.daemon.cluster_settings import ClusterSettings
+from rucket.config.cluster import ClusterSettings
 from rucket_platform.errors import HostKeyUnknown, ResourceRefused
 from rucket_platform.hosts.checks import look, wait_for_boot
 from rucket_platform.hosts.connection import ask

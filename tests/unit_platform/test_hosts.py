@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rucket.daemon.cluster_settings import ClusterSettings
-from rucket.daemon.geo_settings import GeoSettings
+from rucket.config.cluster import ClusterSettings
+from rucket.config.geo import GeoSettings
 from rucket_platform.errors import HostUnreachable, TopologyError
 from rucket_platform.hosts.checks import HostFacts, HostNeeds, find_problems
 from rucket_platform.hosts.connection import ask

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rucket.daemon.geo_settings import GeoSettings
+from rucket.config.geo import GeoSettings
 from rucket_platform.components.kubernetes_region import merged
 from rucket_platform.errors import ResourceRefused, SubstrateError, TopologyError
 from rucket_platform.provider import region_leaving

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from rucket.daemon.settings import ServerSettings
+from rucket.config.settings import ServerSettings
 from rucket_platform.errors import TopologyError
 from rucket_platform.provider.endpoint import front_plan
 from rucket_platform.provider.properties import UNKNOWN

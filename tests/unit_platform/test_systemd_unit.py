@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from rucket.config.settings import Settings
 from rucket.daemon.preflight import OPEN_FILES_BESIDES_CONNECTIONS
-from rucket.daemon.settings import Settings
 from rucket.daemon.shutdown import KILL_WAIT_S
 
 _UNIT = Path(__file__).parents[2] / "platform" / "systemd" / "rucket.service"

@@ -222,7 +222,7 @@ class Tip(msgspec.Struct, frozen=True, array_like=True):
 
 class History(msgspec.Struct, frozen=True, array_like=True):
     """How far a node has committed, and how it compares with its peers
-    (`rucket.cluster.divergence`).
+    (`rucket.cluster.log.divergence`).
 
     Attributes:
         session: identifies the sender's process.

@@ -44,11 +44,11 @@ from rucket.service.bucket_replication.notes import (
 )
 from rucket.service.bucket_replication.rules import rules_of
 from rucket.service.bucket_replication.targets import TargetAwayError
-from rucket.service.buckets import every_bucket
 from rucket.service.commits import committed, new_commit_id
+from rucket.service.s3.buckets import every_bucket
 from rucket.state.commands import EndStream, StreamNote
 from rucket.state.rows import applied_position, find_bucket
-from rucket.state.stream_rules import stream_notes, stream_position, stream_positions
+from rucket.state.rules.stream_rules import stream_notes, stream_position, stream_positions
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence

@@ -13,7 +13,7 @@ from rucket.service.bucket_replication.notes import aside_prefix, asides_of, str
 from rucket.service.bucket_replication.rules import rules_of
 from rucket.state.commands import StreamNote
 from rucket.state.rows import find_bucket
-from rucket.state.stream_rules import stream_position
+from rucket.state.rules.stream_rules import stream_position
 
 if TYPE_CHECKING:
     from rucket.jobs.bucket_replication.sending import KeyName, Sender

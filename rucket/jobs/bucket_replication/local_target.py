@@ -37,19 +37,19 @@ from rucket.service.bucket_replication.targets import (
     ReplicaThere,
     TargetAwayError,
 )
-from rucket.service.buckets import authorized_bucket, existing_bucket
 from rucket.service.commits import committed_or_conflicted, new_commit_id
-from rucket.service.content_moving import move_to_class
-from rucket.service.new_objects import (
+from rucket.service.identity.users import account_id_of
+from rucket.service.s3.buckets import authorized_bucket, existing_bucket
+from rucket.service.s3.content_moving import move_to_class
+from rucket.service.s3.new_objects import (
     NO_ACL,
     ObjectDescription,
     RequestedAcl,
     make_acl,
     new_metadata,
 )
-from rucket.service.objects import Deletion, delete_object
-from rucket.service.users import account_id_of
-from rucket.service.versions import change_object, commit_to_bucket
+from rucket.service.s3.objects import Deletion, delete_object
+from rucket.service.s3.versions import change_object, commit_to_bucket
 from rucket.state.causality import IN_PLACE
 from rucket.state.commands import ObjectChanges, PutObject
 from rucket.state.object_lock import NO_RETENTION, is_stricter

@@ -22,7 +22,7 @@ from rucket.state.commands import (
     PutObject,
     decode_command,
 )
-from rucket.state.stream_rules import is_about_streams
+from rucket.state.rules.stream_rules import is_about_streams
 
 if TYPE_CHECKING:
     from rucket.ports.log import LogEntry

@@ -32,7 +32,7 @@ from rucket.service.bucket_replication.targets import (
     SourceVersion,
     TargetFailedError,
 )
-from rucket.service.version_listing import ListedVersion, VersionQuery, list_versions
+from rucket.service.s3.version_listing import ListedVersion, VersionQuery, list_versions
 from rucket.state.commands import StreamNote
 from rucket.state.object_versions import name_of
 from rucket.state.rows import find_bucket, prefix_end

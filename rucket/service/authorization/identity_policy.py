@@ -43,7 +43,7 @@ IAM_ACTIONS: Final = frozenset(
     ListRoles ListUserPolicies ListUsers PassRole PutUserPolicy UpdateAccessKey UpdateUser
     """.split()
 )
-"""Actions of the IAM API (`rucket.wire.iam`), and the one that replication needs."""
+"""Actions of the IAM API (`rucket.wire.iam.api`), and the one that replication needs."""
 
 _ACTIONS: Final = ACTIONS | {LIST_BUCKETS} | IAM_ACTIONS
 _ELEMENTS: Final = frozenset("Sid Effect Action NotAction Resource NotResource Condition".split())

@@ -16,11 +16,11 @@ from rucket.service.bucket_replication.notes import (
     stream_name,
 )
 from rucket.service.bucket_replication.rules import rules_of
-from rucket.service.buckets import existing_bucket
 from rucket.service.commits import committed, new_commit_id
+from rucket.service.s3.buckets import existing_bucket
 from rucket.state.commands import NoteStream
 from rucket.state.rows import applied_position
-from rucket.state.stream_rules import stream_position
+from rucket.state.rules.stream_rules import stream_position
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot

@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING
 from rucket.model.configurations import encode_configuration, find_configuration
 from rucket.model.records import StreamPosition
 from rucket.model.replication import REPLICATION, RuleSpan, StoredReplication
-from rucket.service import buckets
 from rucket.service.bucket_replication.notes import Look, new_look, stream_name
 from rucket.service.commits import committed, new_commit_id
+from rucket.service.s3 import buckets
 from rucket.state.commands import NoteStream, StreamNote
 from rucket.state.rows import applied_position
-from rucket.state.stream_rules import stream_position
+from rucket.state.rules.stream_rules import stream_position
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

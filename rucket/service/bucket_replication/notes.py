@@ -1,5 +1,5 @@
 """The notes of replication in the index, so that any node of the cluster can go on with it: for
-each target a stream (`rucket.state.stream_rules`) with its position, and these notes.
+each target a stream (`rucket.state.rules.stream_rules`) with its position, and these notes.
 
 ::
 
@@ -22,7 +22,7 @@ from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import Record, VersionName
 from rucket.state.commands import StreamNote
 from rucket.state.rows import Codec, ordered, unordered
-from rucket.state.stream_rules import stream_notes
+from rucket.state.rules.stream_rules import stream_notes
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot

@@ -21,7 +21,7 @@ from rucket.service.bucket_replication.notes import (
 )
 from rucket.service.bucket_replication.rules import rules_of
 from rucket.state.object_versions import name_of
-from rucket.state.stream_rules import (
+from rucket.state.rules.stream_rules import (
     stream_note,
     stream_notes,
     stream_position,

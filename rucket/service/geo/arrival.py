@@ -12,9 +12,9 @@ from rucket.model.records import REPLICA
 from rucket.service.bucket_replication.status import COMPLETED, PENDING
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.stream_notes import FILLING_KEY, STREAM_PREFIX
-from rucket.state.bucket_merging import joined_as
 from rucket.state.causality import newest_stamp
-from rucket.state.stream_rules import stream_note, stream_position
+from rucket.state.rules.bucket_merging import joined_as
+from rucket.state.rules.stream_rules import stream_note, stream_position
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata

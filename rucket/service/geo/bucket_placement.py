@@ -8,10 +8,10 @@ import msgspec
 
 from rucket.model.configurations import PLACEMENT, encode_configuration
 from rucket.model.errors import InvalidArgument
-from rucket.service.buckets import existing_bucket, put_configuration
 from rucket.service.gateway import Gateway  # noqa: TC001 -- msgspec reads annotations of this module
 from rucket.service.geo.coordination import coordinator_of
 from rucket.service.geo.placement import home_of, placement_of
+from rucket.service.s3.buckets import existing_bucket, put_configuration
 
 
 class PlacementChange(msgspec.Struct, forbid_unknown_fields=True):

@@ -12,9 +12,9 @@ from rucket.model.errors import InvalidArgument, NoSuchVersion
 from rucket.model.hlc import physical_ms_of
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import VersionName
-from rucket.service.buckets import existing_bucket
 from rucket.service.commits import committed, new_commit_id
-from rucket.service.versions import commit_to_bucket
+from rucket.service.s3.buckets import existing_bucket
+from rucket.service.s3.versions import commit_to_bucket
 from rucket.state.commands import ForgetHistory, ForgottenRow, PutObject
 from rucket.state.object_versions import find_version
 from rucket.state.registers import Kind, registers_of

@@ -37,7 +37,7 @@ from rucket.service.geo.key_sync import KeySync
 from rucket.service.geo.outgoing import SMALL_SIZE_BYTES_MAX, size_of
 from rucket.service.geo.placement import home_of, placement_of
 from rucket.service.geo.sending import send_pieces
-from rucket.service.ingest import discard
+from rucket.service.s3.ingest import discard
 from rucket.state.commands import (
     AbortMultipartUpload,
     CompleteMultipartUpload,

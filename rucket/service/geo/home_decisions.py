@@ -32,7 +32,7 @@ from rucket.service.geo.incoming import IncomingChanges, upload_name
 from rucket.service.geo.key_sync import PULL_TIMEOUT_S
 from rucket.service.geo.peers import majority_of, reach_quorum
 from rucket.service.geo.placement import is_at_home
-from rucket.service.ingest import committing, discard
+from rucket.service.s3.ingest import committing, discard
 from rucket.state.changes import changes_of
 from rucket.state.commands import (
     AbortMultipartUpload,
@@ -44,7 +44,6 @@ from rucket.state.commands import (
     RenameObject,
     decode_command,
 )
-from rucket.state.object_rules import write_refusal
 from rucket.state.outcomes import Committed, Rejected, encode_outcome
 from rucket.state.placement import placement_group
 from rucket.state.rows import (
@@ -54,6 +53,7 @@ from rucket.state.rows import (
     find_object,
     find_upload,
 )
+from rucket.state.rules.object_rules import write_refusal
 
 if TYPE_CHECKING:
     from rucket.model.key_messages import ConditionalWrite

@@ -1,4 +1,4 @@
-"""Incoming changes of another region, which `rucket.state.version_merging` merges.
+"""Incoming changes of another region, which `rucket.state.rules.version_merging` merges.
 
 ::
 
@@ -36,9 +36,8 @@ from rucket.model.region_messages import (
 from rucket.ports.index import Table
 from rucket.service.commits import new_commit_id
 from rucket.service.encryption.key_ring import DataKey
-from rucket.service.ingest import committing, discard, store_small_blob
-from rucket.service.sealed_secrets import sealer_of
-from rucket.state.bucket_merging import is_news
+from rucket.service.identity.sealed_secrets import sealer_of
+from rucket.service.s3.ingest import committing, discard, store_small_blob
 from rucket.state.causality import newest_stamp
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
@@ -68,8 +67,9 @@ from rucket.state.rows import (
     ordered,
     prefix_end,
 )
-from rucket.state.stream_rules import OF_OTHER_LOGS
-from rucket.state.version_merging import Need, need_of
+from rucket.state.rules.bucket_merging import is_news
+from rucket.state.rules.stream_rules import OF_OTHER_LOGS
+from rucket.state.rules.version_merging import Need, need_of
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketState, MultipartUpload, Record

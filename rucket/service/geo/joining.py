@@ -11,11 +11,11 @@ import msgspec
 from rucket.model.errors import InvalidRequest
 from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
-from rucket.state.bucket_merging import joined_as
 from rucket.state.commands import JoinRegions
 from rucket.state.recount import all_rows
 from rucket.state.registers import Kind, find_register
 from rucket.state.rows import BUCKET, USER
+from rucket.state.rules.bucket_merging import joined_as
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot

@@ -9,11 +9,11 @@ from rucket.model.records import NULL_VERSION
 from rucket.ports.index import Table
 from rucket.service.geo.arrival import has_passed
 from rucket.service.geo.stream_notes import STREAM_PREFIX
-from rucket.state.bucket_merging import bucket_state
 from rucket.state.changes import RemovalChange, VersionChange
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.rows import prefix_end
-from rucket.state.stream_rules import stream_position
+from rucket.state.rules.bucket_merging import bucket_state
+from rucket.state.rules.stream_rules import stream_position
 from rucket.state.tombstones import decode_history_key, find_tombstone, history_key
 
 if TYPE_CHECKING:

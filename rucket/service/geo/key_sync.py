@@ -28,10 +28,10 @@ from rucket.service.geo.key_state import newest_versions, removals_of, state_of
 from rucket.service.geo.outgoing import SMALL_SIZE_BYTES_MAX, Told
 from rucket.service.geo.peers import majority_of, reach_quorum
 from rucket.service.geo.placement import home_of, placement_of
-from rucket.state.bucket_merging import joined_as
 from rucket.state.changes import BucketChange, VersionChange
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.rows import find_bucket
+from rucket.state.rules.bucket_merging import joined_as
 from rucket.state.tombstones import find_tombstone
 
 if TYPE_CHECKING:

@@ -24,8 +24,7 @@ from rucket.model.region_messages import (
     SentVersion,
 )
 from rucket.service.geo.sent_users import deletion_of_namesakes, sent_user
-from rucket.service.sealed_secrets import sealer_of
-from rucket.state.bucket_merging import bucket_state
+from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.state.changes import (
     AccessKeyChange,
     BucketChange,
@@ -40,8 +39,9 @@ from rucket.state.changes import (
 from rucket.state.entities import find_entity
 from rucket.state.object_versions import name_of
 from rucket.state.rows import find_access_key, find_user
+from rucket.state.rules.bucket_merging import bucket_state
 from rucket.state.tombstones import winner_over
-from rucket.state.user_merging import access_key_changed_hlc
+from rucket.state.users.user_merging import access_key_changed_hlc
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

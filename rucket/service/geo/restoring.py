@@ -39,7 +39,6 @@ from rucket.service.geo.incoming import IncomingChanges, upload_name
 from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.sending import pieces_of
 from rucket.service.geo.uploads import open_upload, take_piece
-from rucket.state.bucket_merging import joined_as
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
     AbortMultipartUpload,
@@ -50,7 +49,8 @@ from rucket.state.commands import (
 )
 from rucket.state.entity_kinds import newest_version_stored
 from rucket.state.rows import TRANSFERS_ID
-from rucket.state.stream_rules import stream_note
+from rucket.state.rules.bucket_merging import joined_as
+from rucket.state.rules.stream_rules import stream_note
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 from rucket.model.region_messages import SentUser
 from rucket.state.registers import Kind, changes_noted
 from rucket.state.rows import find_user, find_user_name
-from rucket.state.user_facts import DELETION, stored_facts
-from rucket.state.user_merging import user_changed_hlc
-from rucket.state.user_view import is_converted
-from rucket.state.whole_users import with_receipts
+from rucket.state.users.user_facts import DELETION, stored_facts
+from rucket.state.users.user_merging import user_changed_hlc
+from rucket.state.users.user_view import is_converted
+from rucket.state.users.whole_users import with_receipts
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot

@@ -21,11 +21,11 @@ from rucket.service.geo.stream_notes import (
     StreamState,
     decode_state,
 )
-from rucket.state.bucket_merging import joined_as
 from rucket.state.changes import changes_of
 from rucket.state.commands import CompleteMultipartUpload, PutObject, decode_command
 from rucket.state.rows import applied_position
-from rucket.state.stream_rules import stream_note, stream_position
+from rucket.state.rules.bucket_merging import joined_as
+from rucket.state.rules.stream_rules import stream_note, stream_position
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

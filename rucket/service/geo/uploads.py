@@ -12,7 +12,7 @@ from rucket.model.region_messages import UploadState
 from rucket.ports.index import Table
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.incoming import transfers_of, upload_name
-from rucket.service.ingest import commit_new_blobs, ingest
+from rucket.service.s3.ingest import commit_new_blobs, ingest
 from rucket.state.commands import CreateMultipartUpload, PutPart
 from rucket.state.outcomes import Committed
 from rucket.state.recount import all_rows
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from rucket.model.region_messages import UploadRequest
     from rucket.service.gateway import Gateway
-    from rucket.service.ingest import Digest, Hasher
+    from rucket.service.s3.ingest import Digest, Hasher
 
 
 async def open_upload(gateway: Gateway, request: UploadRequest) -> UploadState:

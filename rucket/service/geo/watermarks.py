@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.service.geo.stream_notes import FILLING_KEY, STREAM_PREFIX, TOLD_KEY
-from rucket.state.stream_rules import stream_note, stream_position
+from rucket.state.rules.stream_rules import stream_note, stream_position
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

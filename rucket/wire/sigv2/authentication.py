@@ -6,7 +6,7 @@
     ?AWSAccessKeyId=AKID&Expires=1175139620&Signature=NpgCjnDzrM%2BWFzoENXmpNDUsSn8%3D
 
 ``Expires`` is the second since 1970 in which the URL expires. Headers that were signed have to be
-sent, or to stand in the query (`rucket.wire.url_headers`), as clients write them there. The
+sent, or to stand in the query (`rucket.wire.http.url_headers`), as clients write them there. The
 signature is older than version 4, covers less and is still the default of boto3, the AWS CLI and
 s3cmd for signed URLs. Source: S3 User Guide, "Signing and authenticating REST requests"
 (RESTAuthentication).
@@ -19,14 +19,14 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.model.errors import AccessDenied, InvalidArgument, RequestTimeTooSkewed
-from rucket.wire.headers import parse_number
-from rucket.wire.percent_encoding import decoded_parameters
+from rucket.wire.http.headers import parse_number
+from rucket.wire.http.percent_encoding import decoded_parameters
+from rucket.wire.http.timestamps import format_iso8601, parse_basic, parse_http_date
+from rucket.wire.http.url_headers import carried_headers
 from rucket.wire.sigv2.signature import ParsedSignature, verify_signature
 from rucket.wire.sigv2.string_to_sign import BLANKS
 from rucket.wire.sigv4.authentication import is_presigned, several_mechanisms
 from rucket.wire.sigv4.signature import SKEW_MS_MAX
-from rucket.wire.timestamps import format_iso8601, parse_basic, parse_http_date
-from rucket.wire.url_headers import carried_headers
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

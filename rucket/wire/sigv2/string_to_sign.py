@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.wire.percent_encoding import decoded_parameters
+from rucket.wire.http.percent_encoding import decoded_parameters
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -24,7 +24,7 @@ from urllib.parse import unquote_to_bytes
 
 import msgspec
 
-from rucket.wire.percent_encoding import uri_encode
+from rucket.wire.http.percent_encoding import uri_encode
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

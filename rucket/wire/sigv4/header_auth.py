@@ -24,6 +24,7 @@ from rucket.model.errors import (
     RequestTimeTooSkewed,
     S3Error,
 )
+from rucket.wire.http.timestamps import format_basic, format_iso8601, parse_basic, parse_http_date
 from rucket.wire.sigv4.payload_hash import parse_payload_hash
 from rucket.wire.sigv4.signature import (
     ALGORITHM,
@@ -39,7 +40,6 @@ from rucket.wire.sigv4.signature import (
     split_signed_headers,
     verify_signature,
 )
-from rucket.wire.timestamps import format_basic, format_iso8601, parse_basic, parse_http_date
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

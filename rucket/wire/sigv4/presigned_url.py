@@ -15,6 +15,8 @@ from urllib.parse import unquote_to_bytes
 import msgspec
 
 from rucket.model.errors import AccessDenied, AuthorizationQueryParametersError
+from rucket.wire.http.timestamps import format_iso8601, parse_basic
+from rucket.wire.http.url_headers import carried_headers
 from rucket.wire.sigv4.canonical_request import canonical_query
 from rucket.wire.sigv4.payload_hash import UNSIGNED_PAYLOAD, parse_payload_hash
 from rucket.wire.sigv4.signature import (
@@ -29,8 +31,6 @@ from rucket.wire.sigv4.signature import (
     split_signed_headers,
     verify_signature,
 )
-from rucket.wire.timestamps import format_iso8601, parse_basic
-from rucket.wire.url_headers import carried_headers
 
 if TYPE_CHECKING:
     from rucket.wire.sigv4.canonical_request import SignedRequest

@@ -9,11 +9,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rucket.wire.percent_encoding import uri_encode
+from rucket.wire.http.percent_encoding import uri_encode
+from rucket.wire.http.timestamps import format_basic
 from rucket.wire.sigv4.canonical_request import SignedRequest, canonical_request, string_to_sign
 from rucket.wire.sigv4.payload_hash import PayloadKind
 from rucket.wire.sigv4.signature import ALGORITHM, SERVICE, sign, signing_key
-from rucket.wire.timestamps import format_basic
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

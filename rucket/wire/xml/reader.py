@@ -17,8 +17,8 @@ from xml.parsers import expat
 
 from rucket.model.checksums import ChecksumAlgorithm
 from rucket.model.errors import MalformedXML, MaxMessageLengthExceeded
-from rucket.wire.headers import parse_number
-from rucket.wire.timestamps import parse_http_date
+from rucket.wire.http.headers import parse_number
+from rucket.wire.http.timestamps import parse_http_date
 
 DELETE_SIZE_BYTES_MAX = 8 * 1024 * 1024
 COMPLETE_SIZE_BYTES_MAX = 8 * 1024 * 1024

@@ -14,18 +14,18 @@ from rucket.model.errors import S3Error
 from rucket.model.hlc import physical_ms_of
 from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.model.version_ids import version_id_of
-from rucket.wire.percent_encoding import is_unreserved, uri_encode
-from rucket.wire.timestamps import format_iso8601
+from rucket.wire.http.percent_encoding import is_unreserved, uri_encode
+from rucket.wire.http.timestamps import format_iso8601
 from rucket.wire.xml.escaping import escape, escape_legibly, prefix_element
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
     from rucket.model.records import BucketInfo, Checksum, MultipartUpload, ObjectMetadata
-    from rucket.service.listing import ListedObject, ListingQuery, ObjectPage
-    from rucket.service.objects import DeletedObject
-    from rucket.service.upload_listing import ListedUpload, PartPage, UploadPage, UploadQuery
-    from rucket.service.version_listing import ListedVersion, VersionPage, VersionQuery
+    from rucket.service.s3.listing import ListedObject, ListingQuery, ObjectPage
+    from rucket.service.s3.objects import DeletedObject
+    from rucket.service.s3.upload_listing import ListedUpload, PartPage, UploadPage, UploadQuery
+    from rucket.service.s3.version_listing import ListedVersion, VersionPage, VersionQuery
     from rucket.wire.xml.reader import ObjectToDelete
 
     Owners = Mapping[str, str]

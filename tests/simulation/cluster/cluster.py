@@ -9,15 +9,15 @@ from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
+from rucket.cluster.blobs.replicated_blobs import Redundancy
 from rucket.cluster.consensus.engine import prepare
 from rucket.cluster.placement import COPY_COUNT
-from rucket.cluster.replicated_blobs import Redundancy
 from rucket.jobs.event_delivery import STREAM
 from rucket.model.errors import InvalidRequest, NoSuchNode, OperatingError, RegionNeedsNode
 from rucket.model.records import PlacementChoice
 from rucket.ports.transport import ConnectionLostError
 from rucket.state.cluster_version import NEWEST
-from rucket.state.stream_rules import stream_position
+from rucket.state.rules.stream_rules import stream_position
 from rucket.store.blobs.blob_ids import coding_of
 from rucket.wire.app import make_app
 from rucket_platform.histories.history import Kind

@@ -5,17 +5,12 @@ from __future__ import annotations
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Final
 
-from rucket.cluster import (
-    catching_up,
-    excess_copies,
-    replica_repair,
-    stored_journal,
-    surplus_removal,
-)
+from rucket.cluster.blobs import replica_repair, surplus_removal, surplus_replicas
 from rucket.cluster.consensus import journal
-from rucket.daemon import current_index
-from rucket.jobs import garbage, missed_deletions, refitting
-from rucket.service import ingest
+from rucket.cluster.log import catch_up, raft_log_storage
+from rucket.daemon.membership import index_freshness
+from rucket.jobs import garbage, missed_deletions, reencoding
+from rucket.service.s3 import ingest
 from rucket.wire.sigv4 import header_auth
 from tests.simulation.consensus.cluster import replaced
 from tests.unit.state.applied_log import removing_at_most
@@ -34,26 +29,26 @@ def small_limits(*, has_short_journals: bool) -> Iterator[None]:
         (replica_repair, "ON_ITS_WAY_MS", 1000),
         (replica_repair, "COMPARISON_INTERVAL_S", 15.0),
         (replica_repair, "RETRY_S", 2.0),
-        (refitting, "LOOK_S_MIN", 2.0),
-        (refitting, "LOOK_S_MAX", 10.0),
-        (refitting, "RETRY_S", 1.0),
-        (refitting, "SPREAD_S_MAX", 6.0),
+        (reencoding, "LOOK_S_MIN", 2.0),
+        (reencoding, "LOOK_S_MAX", 10.0),
+        (reencoding, "RETRY_S", 1.0),
+        (reencoding, "SPREAD_S_MAX", 6.0),
         (garbage, "ORPHAN_INTERVAL_S", ORPHAN_INTERVAL_S),
         (garbage, "ORPHAN_RETRY_S", 1.0),
         (missed_deletions, "INTERVAL_S", 2.0),
         (ingest, "SMALL_SIZE_BYTES_MAX", 2000),  # Smaller bodies are never erasure-coded.
         (header_auth, "SKEW_MS_MAX", 10**9),  # Nodes with a stepped clock still serve requests.
-        (current_index, "LOOK_S", 0.5),
-        (current_index, "AGE_S_MAX", 2.0),
+        (index_freshness, "LOOK_S", 0.5),
+        (index_freshness, "AGE_S_MAX", 2.0),
         (surplus_removal, "SETTLED_S", 4.0),
-        (excess_copies, "INTERVAL_S", 10.0),
-        (excess_copies, "RETRY_S", 1.0),
+        (surplus_replicas, "INTERVAL_S", 10.0),
+        (surplus_replicas, "RETRY_S", 1.0),
     ]
     if has_short_journals:
         limits += [
-            (stored_journal, "JOURNAL_SIZE_BYTES_MAX", 4000),
+            (raft_log_storage, "JOURNAL_SIZE_BYTES_MAX", 4000),
             (journal, "MARK_INTERVAL_BYTES", 500),
-            (catching_up, "PIECE_SIZE_BYTES", 4000),
+            (catch_up, "PIECE_SIZE_BYTES", 4000),
         ]
     with ExitStack() as stack, removing_at_most(2):
         for module, name, limit in limits:

@@ -9,25 +9,25 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from rucket.cluster.absences import Absences
-from rucket.cluster.cluster_log import ClusterLog, read_for_others
-from rucket.cluster.cluster_read_floor import floor_of_all, floor_of_member
-from rucket.cluster.excess_copies import ExcessCopyPorts, ExcessCopyRemover
+from rucket.cluster.blobs.replica_repair import RepairPorts, ReplicaRepairer
+from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
+from rucket.cluster.blobs.surplus_replicas import ExcessCopyPorts, ExcessCopyRemover
+from rucket.cluster.blobs.widening import WideningPolicy
 from rucket.cluster.fitting import FitOfBlobs
+from rucket.cluster.gc_watermark import floor_of_all, floor_of_member
+from rucket.cluster.log.history_reader import ClusterLog, read_for_others
+from rucket.cluster.log.replicated_log import MemberPorts, ReplicatedLog
+from rucket.cluster.log.snapshot_install import SeedPlaces, begin_with_seed
 from rucket.cluster.members import Members
-from rucket.cluster.replica_repair import RepairPorts, ReplicaRepairer
-from rucket.cluster.replicated_blobs import ReplicatedBlobs
-from rucket.cluster.replicated_log import MemberPorts, ReplicatedLog
-from rucket.cluster.seeding import SeedPlaces, begin_with_seed
-from rucket.cluster.widening import WideningPolicy
-from rucket.daemon.cluster_nodes import describe_itself, follow_nodes, read_cluster
-from rucket.daemon.current_index import CurrentIndex
-from rucket.daemon.nodes_out import OwnState, decide_who_is_out
-from rucket.daemon.version_raising import NodeOfCluster, raise_with_others
+from rucket.daemon.membership.cluster_nodes import describe_itself, follow_nodes, read_cluster
+from rucket.daemon.membership.failure_detection import OwnState, decide_who_is_out
+from rucket.daemon.membership.index_freshness import CurrentIndex
+from rucket.daemon.membership.version_upgrade import NodeOfCluster, raise_with_others
 from rucket.jobs.checkpoints import Checkpointing
 from rucket.jobs.compaction import PacedCompaction, named_blobs
 from rucket.jobs.garbage import orphans_job
 from rucket.jobs.missed_deletions import MissedDeletions
-from rucket.jobs.refitting import Refitting
+from rucket.jobs.reencoding import Refitting
 from rucket.model.errors import StorageFullError
 from rucket.net.commit_server import CommitServer
 from rucket.ports.cluster import NodeReport
@@ -58,7 +58,7 @@ from tests.simulator.threads import SimulatedThreads
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence
 
-    from rucket.daemon.cluster_nodes import KnownCluster
+    from rucket.daemon.membership.cluster_nodes import KnownCluster
     from rucket.jobs.runner import Job
     from rucket.ports.blobs import Blobs
     from rucket.ports.log import LogEntry

@@ -6,7 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from rucket.model.records import NodeState
-from rucket.service.cluster_administration import add_node, pause_rebalance, remove_node
+from rucket.service.admin.cluster_administration import add_node, pause_rebalance, remove_node
 from tests.simulation.cluster.node import Node
 from tests.simulation.cluster.node_world import address_of
 from tests.simulation.cluster.plan import NAMES

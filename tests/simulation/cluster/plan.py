@@ -7,9 +7,9 @@ import string
 from dataclasses import dataclass
 from typing import Final
 
+from rucket.cluster.blobs.replicated_blobs import FRAGMENTS
 from rucket.cluster.erasure import Profile
 from rucket.cluster.placement import COPY_COUNT, Rule
-from rucket.cluster.replicated_blobs import FRAGMENTS
 
 NAMES: Final = tuple(string.ascii_lowercase[:13])
 FAULTS: Final = (

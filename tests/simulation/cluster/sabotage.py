@@ -6,20 +6,21 @@ import math
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from rucket.cluster import census, cluster_read_floor, replica_repair
+from rucket.cluster import gc_watermark
 from rucket.cluster.absences import Absences
+from rucket.cluster.blobs import census, replica_repair
+from rucket.cluster.blobs.replica_repair import ReplicaRepairer
+from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
+from rucket.cluster.blobs.surplus_removal import SurplusRemoval
+from rucket.cluster.blobs.widening import WideningPolicy
 from rucket.cluster.fitting import FitOfBlobs
 from rucket.cluster.members import Members
 from rucket.cluster.placement import ClusterMap
-from rucket.cluster.replica_repair import ReplicaRepairer
-from rucket.cluster.replicated_blobs import ReplicatedBlobs
-from rucket.cluster.surplus_removal import SurplusRemoval
-from rucket.cluster.widening import WideningPolicy
-from rucket.daemon import nodes_out
+from rucket.daemon.membership import failure_detection
 from rucket.jobs import garbage
 from rucket.model.errors import DeviceError
 from rucket.net import remote_commits
-from rucket.service.read_floor import StallDetector
+from rucket.service.gc_watermark import StallDetector
 from rucket.store.blobs import file_blobs
 from rucket.store.blobs.node_blobs import NodeBlobs
 from rucket_platform.histories.linearizability import ConsistencyError
@@ -42,7 +43,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
 _update = Members.update
-_ask_floor = cluster_read_floor._SeenMember.ask
+_ask_floor = gc_watermark._SeenMember.ask
 _message_again = remote_commits._Question.message_again
 
 
@@ -154,7 +155,7 @@ PLANTED_BUGS: dict[str, PlantedBug] = {
         "full-node", GarbageRemainsError, [(StallDetector, "stalled_s", _do_nothing)]
     ),
     "a dead node stalls garbage collection": PlantedBug(
-        "dead-node", GarbageRemainsError, [(cluster_read_floor._SeenMember, "ask", _wait_for_ever)]
+        "dead-node", GarbageRemainsError, [(gc_watermark._SeenMember, "ask", _wait_for_ever)]
     ),
     "copies on a dead device count as present": PlantedBug(
         "dead-device",
@@ -178,7 +179,7 @@ PLANTED_BUGS: dict[str, PlantedBug] = {
     "the leader's view alone marks nodes out": PlantedBug(
         "leader-without-blob-port",
         WronglyOutError,
-        [(nodes_out, "is_confirmed_down", lambda *_: True)],
+        [(failure_detection, "is_confirmed_down", lambda *_: True)],
     ),
     "writes are acknowledged with one replica": PlantedBug(
         "stuck-node",

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from rucket.cluster.placement import Rule
 from rucket.model.records import PlacementChoice
-from rucket.state.cluster_rules import NODE_COUNT_MIN
+from rucket.state.rules.cluster_rules import NODE_COUNT_MIN
 from tests.simulation.cluster import convergence, operations
 from tests.simulation.cluster.cluster import Cluster
 from tests.simulation.cluster.faults import RandomFaults

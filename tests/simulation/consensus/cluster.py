@@ -29,15 +29,15 @@ from dataclasses import dataclass, field
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
-from rucket.cluster import catching_up, lease_holder, stored_journal
-from rucket.cluster.cluster_memory import BeginsAgainError
 from rucket.cluster.consensus import journal
 from rucket.cluster.consensus.engine import Timing, prepare
-from rucket.cluster.replicated_log import MemberPorts, ReplicatedLog
-from rucket.cluster.seeding import SeedPlaces, begin_with_seed
-from rucket.daemon import cluster_nodes
-from rucket.daemon.cluster_nodes import describe_itself, follow_nodes
-from rucket.daemon.cluster_settings import ClusterSettings
+from rucket.cluster.log import catch_up, lease_holder, raft_log_storage
+from rucket.cluster.log.consensus_state import BeginsAgainError
+from rucket.cluster.log.replicated_log import MemberPorts, ReplicatedLog
+from rucket.cluster.log.snapshot_install import SeedPlaces, begin_with_seed
+from rucket.config.cluster import ClusterSettings
+from rucket.daemon.membership import cluster_nodes
+from rucket.daemon.membership.cluster_nodes import describe_itself, follow_nodes
 from rucket.model.errors import DataDirectoryError, LogFailedError, OperatingError, StorageFullError
 from rucket.model.records import Content, ObjectMetadata
 from rucket.ports.index import Table
@@ -63,7 +63,7 @@ from tests.simulator.transport import SimulatedNetwork
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Collection
 
-    from rucket.daemon.cluster_nodes import KnownCluster
+    from rucket.daemon.membership.cluster_nodes import KnownCluster
     from rucket.ports.cluster import ClusterView
     from tests.simulator.transport import SimulatedConnection
 
@@ -162,9 +162,9 @@ def replaced(where: Any, name: str, replacement: Any) -> Iterator[None]:
 def short_journals() -> Iterator[None]:
     """Has members forget entries early, and send each other small pieces."""
     with (
-        replaced(stored_journal, "JOURNAL_SIZE_BYTES_MAX", 1500),
+        replaced(raft_log_storage, "JOURNAL_SIZE_BYTES_MAX", 1500),
         replaced(journal, "MARK_INTERVAL_BYTES", 200),
-        replaced(catching_up, "PIECE_SIZE_BYTES", 1000),
+        replaced(catch_up, "PIECE_SIZE_BYTES", 1000),
     ):
         yield
 

@@ -16,7 +16,7 @@ import hashlib
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
-from rucket.cluster.links import node_of
+from rucket.cluster.log.links import node_of
 from rucket.model.errors import OperatingError
 from rucket.model.records import NodeState
 from rucket.state.cluster_version import NEWEST
@@ -26,7 +26,7 @@ from rucket.state.rows import applied_position, cluster_nodes
 from tests.simulator.errors import SimulationError
 
 if TYPE_CHECKING:
-    from rucket.cluster.replicated_log import ReplicatedLog
+    from rucket.cluster.log.replicated_log import ReplicatedLog
     from rucket.ports.index import IndexReader
     from tests.simulation.consensus.cluster import Cluster
     from tests.simulator.process import SimulatedTasks

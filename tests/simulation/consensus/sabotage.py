@@ -6,16 +6,16 @@ import dataclasses
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Any
 
-from rucket.cluster import electorate, voters
 from rucket.cluster.consensus.guard import Guard
 from rucket.cluster.consensus.journal import Anchor, Journal
 from rucket.cluster.consensus.leases import Leases
 from rucket.cluster.consensus.member import Member
-from rucket.cluster.divergence import Divergence
-from rucket.cluster.replicated_log import ReplicatedLog
-from rucket.cluster.voters import VotersSeen, next_change
-from rucket.daemon import cluster_nodes
-from rucket.state import cluster_rules
+from rucket.cluster.log import voter_changes, voters
+from rucket.cluster.log.divergence import Divergence
+from rucket.cluster.log.replicated_log import ReplicatedLog
+from rucket.cluster.log.voters import VotersSeen, next_change
+from rucket.daemon.membership import cluster_nodes
+from rucket.state.rules import cluster_rules
 from tests.simulation.consensus.cluster import JOURNAL, Cluster, Sabotage, replaced
 
 if TYPE_CHECKING:
@@ -102,7 +102,9 @@ PLANTED_BUGS = {
 """Some seed finds each, and soon."""
 
 FORGETS_VOTES = Sabotage(patch=_forget_votes)
-IGNORES_REACH = Sabotage(patch=lambda: replaced(electorate, "next_change", _change_whoever_is_away))
+IGNORES_REACH = Sabotage(
+    patch=lambda: replaced(voter_changes, "next_change", _change_whoever_is_away)
+)
 ADDS_FIRST = Sabotage(patch=lambda: replaced(voters, "_lost_voters", lambda *_: []))
 COMPARES_NO_HISTORIES = Sabotage(patch=lambda: replaced(Divergence, "observe", lambda *_: None))
 LEADS_ON = Sabotage(patch=lambda: replaced(Member, "step_down_if_removed", lambda _: None))

@@ -21,7 +21,7 @@ from rucket.cluster.consensus.messages import (
     TimeoutNow,
     Vote,
 )
-from rucket.cluster.lease_holder import QUIET_S
+from rucket.cluster.log.lease_holder import QUIET_S
 from tests.simulation.consensus.cluster import Sabotage, replaced, run_scenario
 from tests.simulation.consensus.sabotage import WAITS_FOR_NO_LEASE
 from tests.simulation.consensus.test_scenarios import _begin, _until, _value, _write

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rucket.cluster.cluster_memory import ClusterMemory
+from rucket.cluster.log.consensus_state import ClusterMemory
 from rucket.model.errors import MajorityLostError
 from tests.simulation.consensus.cluster import (
     CHECKPOINTS,

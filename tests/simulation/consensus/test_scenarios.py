@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rucket.cluster import lease_holder, replicated_log
 from rucket.cluster.consensus import guard
 from rucket.cluster.consensus.journal import Anchor, Journal
 from rucket.cluster.consensus.messages import AppendEntries, Follows, Leads
-from rucket.cluster.links import Links
-from rucket.cluster.outage_reports import report_outages
+from rucket.cluster.log import lease_holder, replicated_log
+from rucket.cluster.log.links import Links
+from rucket.cluster.log.outage_reports import report_outages
 from rucket.model.errors import CommitUnknownError, MajorityLostError, StorageFullError
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.records import ClusterNode, NodeState

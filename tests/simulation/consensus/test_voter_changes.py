@@ -8,7 +8,7 @@ import pytest
 
 from rucket.cluster.consensus.engine import Timing, is_change
 from rucket.cluster.consensus.messages import AppendEntries
-from rucket.cluster.links import Links
+from rucket.cluster.log.links import Links
 from rucket.model.errors import MajorityLostError
 from rucket.model.records import ClusterNode, NodeState
 from rucket.state.outcomes import Committed

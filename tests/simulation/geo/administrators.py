@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING
 
 from rucket.model.errors import CommitUnknownError, OperatingError, OverloadedError, S3Error
 from rucket.ports.transport import ConnectionLostError
-from rucket.service import iam, user_administration
 from rucket.service.authorization.managed_policies import MANAGED_POLICIES
-from rucket.service.user_administration import UserRequest
-from rucket.service.users import find_requester
+from rucket.service.identity import iam, user_administration
+from rucket.service.identity.user_administration import UserRequest
+from rucket.service.identity.users import find_requester
 from rucket.state.rows import find_user
 
 if TYPE_CHECKING:

@@ -23,7 +23,7 @@ from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.own_region import CommitsOfRegion
 from rucket.service.geo.peers import Peer
 from rucket.wire.app import make_app
-from rucket.wire.regions import RegionsApp
+from rucket.wire.internode.region_server import RegionsApp
 from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.signer import sign_headers
 from tests.simulation.geo.agreement import RegionsDisagreeError, difference, shown
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from rucket.ports.regions import ForwardedRequest
     from rucket.service.encryption.object_encryption import ObjectEncryption
     from rucket.service.gateway import Gateway, ServiceSettings
-    from rucket.wire.request_observer import RequestObserver
+    from rucket.wire.s3.protocol.request_observer import RequestObserver
 
 NAMES = ("ap", "eu", "us")
 ALL_LINKS = frozenset((one, other) for one in NAMES for other in NAMES if one != other)

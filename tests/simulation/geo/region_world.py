@@ -16,7 +16,7 @@ from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.own_region import CommitsOfRegion
 from rucket.store.wal.tail import LogTail
 from rucket.wire.app import make_app
-from rucket.wire.regions import RegionsApp
+from rucket.wire.internode.region_server import RegionsApp
 from tests.simulation.geo.ways import TasksWithWays, Way, Ways
 from tests.simulation.geo.witness import RegionWitness
 from tests.simulation.world import LOG_DIRECTORY, World
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from rucket.jobs.runner import Job
     from rucket.ports.asgi import Application, Receive, Scope, Send
     from rucket.service.gateway import Gateway, ServiceSettings
-    from rucket.wire.request_observer import RequestObserver
+    from rucket.wire.s3.protocol.request_observer import RequestObserver
     from tests.simulation.world_settings import WorldSettings
     from tests.simulator.scheduler import Scheduler
 

@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Any
 from rucket.jobs import history
 from rucket.jobs.region_replication import RegionStream
 from rucket.model.region_messages import Answer, Result
-from rucket.service import user_administration
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.sending import Uploads
 from rucket.service.geo.watermarks import told_from_here
-from rucket.state import user_commands, version_merging
-from rucket.wire import regions
+from rucket.service.identity import user_administration
+from rucket.state.rules import user_commands, version_merging
+from rucket.wire.internode import region_server
 from tests.simulation.consensus.cluster import replaced
 from tests.simulation.final_checks import RowsDisagreeError
 from tests.simulation.geo.agreement import WriteLostError
@@ -48,7 +48,7 @@ def _compare_nothing(self: FullSync, index: Any) -> tuple[list[Any], None]:
     return [], None
 
 
-class _Yielding(regions.IncomingChanges):
+class _Yielding(region_server.IncomingChanges):
     """Says that it has taken what is ahead of its clock."""
 
     async def hear(self, batch: Batch) -> Answer:
@@ -91,7 +91,7 @@ PLANTED_BUGS: dict[str, tuple[Sabotage, type[SimulationError]]] = {
         PositionAheadError,
     ),
     "what is ahead of a clock counts as taken": (
-        Sabotage(partial(replaced, regions, "IncomingChanges", _Yielding)),
+        Sabotage(partial(replaced, region_server, "IncomingChanges", _Yielding)),
         PositionAheadError,
     ),
     "deletions are forgotten once others have heard of them": (

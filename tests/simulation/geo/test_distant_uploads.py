@@ -51,7 +51,7 @@ def test_an_upload_can_be_aborted_in_a_region_that_lacks_the_bucket() -> None:
 
 def test_an_upload_without_a_region_tag_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     """The previous release creates such IDs."""
-    monkeypatch.setattr("rucket.service.multipart.tag_upload_id", lambda upload_id, _: upload_id)
+    monkeypatch.setattr("rucket.service.s3.multipart.tag_upload_id", lambda upload_id, _: upload_id)
 
     async def story(regions: CoordinatedRegions) -> None:
         await regions.create_bucket("data", "Regional")

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING
 
 from rucket.ports.index import Table
 from rucket.service.geo.stream_notes import FILLING_KEY, STREAM_PREFIX
-from rucket.state.bucket_merging import bucket_state
 from rucket.state.changes import (
     BucketChange,
     RemovalChange,
@@ -43,9 +42,10 @@ from rucket.state.rows import (
     prefix_end,
     versions_prefix,
 )
-from rucket.state.stream_rules import stream_note
+from rucket.state.rules.bucket_merging import bucket_state
+from rucket.state.rules.stream_rules import stream_note
+from rucket.state.rules.version_merging import Need, need_of
 from rucket.state.tombstones import find_tombstone, winner_over
-from rucket.state.version_merging import Need, need_of
 from tests.simulation.event_witness import EventWitness
 from tests.simulation.geo.revocations import IdentityHistory, identities
 from tests.simulator.errors import SimulationError

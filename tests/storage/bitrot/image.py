@@ -13,7 +13,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rucket.daemon.data_directory import DataDirectory
+from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
 from rucket.model.records import (
     AccessKey,
@@ -28,7 +28,7 @@ from rucket.model.scrub_cursor import ScrubCursor
 from rucket.ports.index import Table
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock
-from rucket.service.sealed_secrets import SecretSealer
+from rucket.service.identity.sealed_secrets import SecretSealer
 from rucket.state.commands import (
     CreateBucket,
     CreateMultipartUpload,

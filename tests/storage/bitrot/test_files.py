@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.daemon.data_directory import DataDirectory
+from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import CorruptionError, UnknownFormatError
-from rucket.service.sealed_secrets import SecretSealer
+from rucket.service.identity.sealed_secrets import SecretSealer
 from rucket.state.rows import find_access_key
 from rucket.store.blobs.blob_file_inspection import inspect_blob
 from rucket.store.blobs.file_blobs import FileBlobReader, FileBlobs

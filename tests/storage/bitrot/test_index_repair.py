@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rucket.daemon.data_directory import DataDirectory
 from rucket.daemon.index_repair import IndexRepair, RepairState
+from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.scrubbing import Scrubber, ScrubPace, ScrubPorts
 from rucket.model.errors import CorruptionError

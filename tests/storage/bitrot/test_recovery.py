@@ -9,9 +9,9 @@ import asyncio
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from rucket.daemon.offline_check import no_progress, verify_data_directory
-from rucket.daemon.offline_rebuild import RebuildChoice, rebuild_index
 from rucket.model.errors import CorruptionError, LogFailedError
+from rucket.recovery.rebuild_index import RebuildChoice, rebuild_index
+from rucket.recovery.verify import no_progress, verify_data_directory
 from tests.storage.bitrot.image import Image, RowKey, Stored, opened, rows_of
 from tests.storage.bitrot.places import flips, some_of
 

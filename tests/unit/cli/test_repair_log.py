@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.daemon.preflight import prepare_data_directory
+from rucket.datadir.access import prepare_data_directory
 from rucket.disk.os_disk import OsDisk
 from rucket.store.wal.reader import read_segments
 from tests.storage.bitrot.image import Image, make_image

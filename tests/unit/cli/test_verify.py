@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.daemon.devices import open_device
-from rucket.daemon.preflight import prepare_data_directory
+from rucket.datadir.access import prepare_data_directory
+from rucket.devices.node_devices import open_device
 from tests.storage.bitrot.image import SECRET, Image, flipped, make_image
 
 if TYPE_CHECKING:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rucket.cluster.excess_copies import ExcessCopyPorts, ExcessCopyRemover
-from rucket.cluster.replica_repair import RepairPorts, ReplicaRepairer
+from rucket.cluster.blobs.replica_repair import RepairPorts, ReplicaRepairer
+from rucket.cluster.blobs.surplus_replicas import ExcessCopyPorts, ExcessCopyRemover
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.compaction import named_blobs
 from rucket.model.errors import LogPositionLostError

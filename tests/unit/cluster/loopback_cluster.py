@@ -8,15 +8,15 @@ import threading
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from rucket.cluster.blobs.replicated_blobs import DEFAULT, Redundancy, ReplicatedBlobs
 from rucket.cluster.members import Members
-from rucket.cluster.replicated_blobs import DEFAULT, Redundancy, ReplicatedBlobs
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import LogPositionLostError
 from rucket.model.records import ClusterNode, NodeState
-from rucket.net.copies_client import ANSWER_S, CopiesClient
 from rucket.net.http.limits import HttpLimits
 from rucket.net.http.server import HttpServer
 from rucket.net.http_client import HttpClient
+from rucket.net.replica_client import ANSWER_S, CopiesClient
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
@@ -27,8 +27,8 @@ from rucket.store.blobs.file_blobs import FileBlobs
 from rucket.store.blobs.node_blobs import BlobDevice, NodeBlobs
 from rucket.store.blobs.packed.packed_blobs import PackedBlobs
 from rucket.store.blobs.packed.segment_writer import WriterPorts
-from rucket.wire.copies import CopiesApp
-from rucket.wire.refused_head import render_refused_head
+from rucket.wire.internode.replica_server import CopiesApp
+from rucket.wire.s3.malformed_requests import render_refused_head
 from tests.certificates import write_certificate
 
 if TYPE_CHECKING:

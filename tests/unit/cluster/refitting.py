@@ -7,12 +7,12 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rucket.cluster.fitting import FitOfBlobs
-from rucket.jobs.refitting import Refitting
+from rucket.jobs.reencoding import Refitting
 from tests.unit.collecting import collect_garbage
 from tests.unit.fakes import Node
 
 if TYPE_CHECKING:
-    from rucket.jobs.refitting import Widening
+    from rucket.jobs.reencoding import Widening
     from rucket.model.records import Record
     from rucket.state.outcomes import Outcome
     from tests.unit.cluster.loopback_cluster import Cluster

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.cluster.absent_copies import RECOUNT_S, AbsentCopies
+from rucket.cluster.blobs.missing_replicas import RECOUNT_S, AbsentCopies
+from rucket.cluster.blobs.repair_backlog import ClusterRepairBacklog
 from rucket.cluster.fitting import FitOfBlobs
 from rucket.cluster.members import Members
-from rucket.cluster.repair_backlog import ClusterRepairBacklog
 from rucket.model.records import ClusterNode
 from rucket.ports.cluster import Backlog, NodeReport, NodeWork
 from rucket.runtime.system import SystemRandom

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rucket.cluster.clock_comparison import ClockComparison, ClusterClock, Deviation
+from rucket.cluster.log.clock_comparison import ClockComparison, ClusterClock, Deviation
 
 VOTERS = ("a", "b", "c")
 HOUR_MS = 3_600_000

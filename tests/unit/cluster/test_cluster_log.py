@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.cluster.cluster_log import ClusterLog, read_for_others
+from rucket.cluster.log.history_reader import ClusterLog, read_for_others
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import DeviceUnavailableError, LogPositionLostError
 from rucket.model.records import ClusterNode

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.cluster.cluster_memory import ClusterMemory
 from rucket.cluster.consensus.messages import Greeting, decode_envelopes, encode_envelope
+from rucket.cluster.log.consensus_state import ClusterMemory
 from rucket.disk.os_disk import OsDisk
 
 if TYPE_CHECKING:

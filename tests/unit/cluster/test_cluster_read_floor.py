@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.cluster.cluster_read_floor import floor_of_all, floor_of_member
+from rucket.cluster.gc_watermark import floor_of_all, floor_of_member
 from rucket.runtime.system_threads import SystemThreads
 from tests.unit.cluster.loopback_cluster import running_cluster
 from tests.unit.fakes import FakeClock

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.cluster.census import stored_number
-from rucket.cluster.replicated_blobs import Level, Redundancy
+from rucket.cluster.blobs.census import stored_number
+from rucket.cluster.blobs.replicated_blobs import Level, Redundancy
 from rucket.model.errors import CorruptionError, DeviceUnavailableError, WriteQuorumError
 from rucket.runtime.system import SystemClock
 from rucket.store.blobs.blob_ids import coding_of

@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING
 import msgspec
 import pytest
 
+from rucket.cluster.blobs.replicated_blobs import Level, Redundancy
+from rucket.cluster.blobs.widening import WideningPolicy
 from rucket.cluster.erasure import Profile
 from rucket.cluster.fitting import FitOfBlobs
 from rucket.cluster.members import Members
 from rucket.cluster.placement import Policy, Rule
-from rucket.cluster.replicated_blobs import Level, Redundancy
-from rucket.cluster.widening import WideningPolicy
 from rucket.model.names import BlobId
 from rucket.model.records import ClusterNode, Content, Extent
 from rucket.ports.copies import Room

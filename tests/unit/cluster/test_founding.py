@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from rucket.cluster.consensus.messages import Greeting
-from rucket.cluster.founding import choose_founder
+from rucket.cluster.log.bootstrap import choose_founder
 
 EMPTY = Greeting("a/1", (), 0)
 ANOTHER = Greeting("b/1", (), 0)

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.cluster.census import Census, stored_number, take_census
-from rucket.cluster.fragment_plan import fragments_to_build
+from rucket.cluster.blobs.census import Census, stored_number, take_census
+from rucket.cluster.blobs.fragment_plan import fragments_to_build
+from rucket.cluster.blobs.replicated_blobs import Level, Redundancy
+from rucket.cluster.blobs.surplus_removal import CENSUS_AGE_S_MAX, SETTLED_S, SurplusRemoval
 from rucket.cluster.placement import Policy, Rule
-from rucket.cluster.replicated_blobs import Level, Redundancy
-from rucket.cluster.surplus_removal import CENSUS_AGE_S_MAX, SETTLED_S, SurplusRemoval
 from rucket.model.records import ClusterNode
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_ids import new_coded_blob_id

@@ -7,7 +7,7 @@ import time
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from rucket.cluster.cluster_read_floor import floor_of_all
+from rucket.cluster.gc_watermark import floor_of_all
 from rucket.jobs.garbage import GarbageCollector
 from rucket.model.records import Content, Extent
 from rucket.runtime.system import SystemClock

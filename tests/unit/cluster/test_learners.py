@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rucket.cluster.consensus.journal import Anchor
-from rucket.cluster.learners import (
+from rucket.cluster.log.learners import (
     KEPT_COUNT_MAX,
     KEPT_SIZE_BYTES_MAX,
     TOLD_AGAIN_S,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from rucket.cluster.consensus.messages import Greeting, encode_envelope
-from rucket.cluster.links import Links
+from rucket.cluster.log.links import Links
 from rucket.ports.transport import ConnectionLostError
 from tests.simulator.process import Process, SimulatedClock, SimulatedTasks
 from tests.simulator.scheduler import Scheduler

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.cluster.repair_backlog import locate_blobs
-from rucket.cluster.replicated_blobs import Level, Redundancy
+from rucket.cluster.blobs.repair_backlog import locate_blobs
+from rucket.cluster.blobs.replicated_blobs import Level, Redundancy
 from rucket.ports.cluster import HolderState
 from tests.unit.cluster.loopback_cluster import running_cluster, write
 

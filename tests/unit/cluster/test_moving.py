@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.cluster.census import stored_number
+from rucket.cluster.blobs.census import stored_number
+from rucket.cluster.blobs.surplus_removal import SETTLED_S
 from rucket.cluster.placement import Policy
-from rucket.cluster.surplus_removal import SETTLED_S
 from rucket.model.names import BlobId
 from rucket.runtime.system import SystemRandom
 from rucket.state.rows import find_object_with_content

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rucket.cluster.blobs.replicated_blobs import FRAGMENTS
 from rucket.cluster.erasure import Profile, profile_for
 from rucket.cluster.placement import GROUP_COUNT, LEVELS, ClusterMap, Policy, Rule, parse_location
-from rucket.cluster.replicated_blobs import FRAGMENTS
 from rucket.model.names import BlobId
 from rucket.model.records import ClusterNode
 

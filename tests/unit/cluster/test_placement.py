@@ -12,6 +12,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rucket.cluster.blobs.replicated_blobs import FRAGMENTS
 from rucket.cluster.placement import (
     COPY_COUNT,
     GROUP_COUNT,
@@ -21,7 +22,6 @@ from rucket.cluster.placement import (
     group_of,
     parse_location,
 )
-from rucket.cluster.replicated_blobs import FRAGMENTS
 from rucket.cluster.straws import sip_hash
 from rucket.model.names import BlobId
 from rucket.model.records import ClusterNode, NodeState

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from rucket.cluster.read_barriers import ANSWER_S_MAX, ReadBarriers
+from rucket.cluster.log.read_barriers import ANSWER_S_MAX, ReadBarriers
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 
 INDEX = 7

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rucket.cluster import replica_repair
-from rucket.cluster.replica_repair import COMPARISON_INTERVAL_S, CURSOR_NAME, LOST_AFTER_S
+from rucket.cluster.blobs import replica_repair
+from rucket.cluster.blobs.replica_repair import COMPARISON_INTERVAL_S, CURSOR_NAME, LOST_AFTER_S
 from rucket.model.records import ClusterNode
-from rucket.net.copies_client import CopiesClient
+from rucket.net.replica_client import CopiesClient
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_ids import new_file_blob_id
 from rucket.store.blobs.node_blobs import NodeBlobs

@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from rucket.cluster.blobs.replicated_blobs import Level, Redundancy, ReplicatedBlobs
 from rucket.cluster.placement import Policy
-from rucket.cluster.replicated_blobs import Level, Redundancy, ReplicatedBlobs
 from rucket.model.errors import DeviceUnavailableError, WriteQuorumError
-from rucket.net.copies_client import DURABLE_S
+from rucket.net.replica_client import DURABLE_S
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
 from rucket.store.blobs.blob_ids import new_file_blob_id

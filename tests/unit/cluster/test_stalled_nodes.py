@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from rucket.cluster.cluster_read_floor import NO_READERS, floor_of_all, floor_of_member
+from rucket.cluster.gc_watermark import NO_READERS, floor_of_all, floor_of_member
 from rucket.cluster.members import Members
 from rucket.jobs.missed_deletions import MissedDeletions
 from rucket.model.errors import DeviceUnavailableError, LogPositionLostError
@@ -15,9 +15,9 @@ from rucket.model.names import BlobId
 from rucket.model.records import ClusterNode
 from rucket.ports.log import LogEntry
 from rucket.runtime.system_threads import SystemThreads
-from rucket.service.ingest import applied_hlc
+from rucket.service.gc_watermark import publish_floor_often
 from rucket.service.open_readers import OpenReaders
-from rucket.service.read_floor import publish_floor_often
+from rucket.service.s3.ingest import applied_hlc
 from rucket.state.commands import DeleteObject, ForgetGarbage, encode_command
 from tests.unit.fakes import FakeClock
 from tests.unit.service.world import World

@@ -7,8 +7,8 @@ from collections import Counter
 
 import pytest
 
-from rucket.cluster.links import node_of
-from rucket.cluster.voters import VotersSeen, majority_lost, next_change
+from rucket.cluster.log.links import node_of
+from rucket.cluster.log.voters import VotersSeen, majority_lost, next_change
 from rucket.model.records import ClusterNode, NodeState
 
 

@@ -4,8 +4,8 @@ import os
 import sys
 from pathlib import Path
 
+from rucket.config.sources import load_settings
 from rucket.daemon.server import run_server
-from rucket.daemon.settings_sources import load_settings
 from rucket.model.errors import RucketError
 
 ROLE_MODULES = dict.fromkeys(("node", "gateway", "maintenance"), "tests.unit.daemon.scripted_child")

@@ -10,8 +10,8 @@ import signal
 import time
 from pathlib import Path
 
+from rucket.config.settings import Settings
 from rucket.daemon.child import NotifyReady, StopSignal
-from rucket.daemon.settings import Settings
 from rucket.model.errors import ConfigurationError, CorruptionError, StorageFullError
 from rucket.observe.log import process_name
 from rucket.runtime.asyncio_tasks import AsyncioTasks

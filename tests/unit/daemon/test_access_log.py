@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from rucket.daemon.access_log import LINES_MAX, TARGET_LENGTH_MAX, AccessLog
-from rucket.wire.request_observer import RequestReport
+from rucket.daemon.telemetry.access_log import LINES_MAX, TARGET_LENGTH_MAX, AccessLog
+from rucket.wire.s3.protocol.request_observer import RequestReport
 from tests.unit.observe.clock import StandingClock
 
 REQUEST = RequestReport(

@@ -9,14 +9,13 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.daemon.backup import back_up
-from rucket.daemon.backup_files import write_small_files
-from rucket.daemon.data_directory import DataDirectory
-from rucket.daemon.devices import prepare_node_devices
-from rucket.daemon.garbage_gate import GarbageGate
-from rucket.daemon.offline_check import no_progress, verify_data_directory
-from rucket.daemon.restore import is_backup, restore, verify_backup
-from rucket.daemon.storage_settings import DeviceSettings, StorageSettings
+from rucket.backup.node_backup import back_up
+from rucket.backup.node_files import write_small_files
+from rucket.backup.restore import is_backup, restore, verify_backup
+from rucket.config.storage import DeviceSettings, StorageSettings
+from rucket.datadir.data_directory import DataDirectory
+from rucket.datadir.gc_lock import GarbageGate
+from rucket.devices.node_devices import prepare_node_devices
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.event_delivery import STREAM
 from rucket.model.errors import (
@@ -28,9 +27,10 @@ from rucket.model.errors import (
     UnknownFormatError,
 )
 from rucket.model.records import Content, ObjectMetadata, StreamPosition
+from rucket.recovery.verify import no_progress, verify_data_directory
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.state.commands import DeleteObject, NoteStream, PutObject
-from rucket.state.stream_rules import stream_position
+from rucket.state.rules.stream_rules import stream_position
 from rucket.store.backup_manifest import BACKUP_MANIFEST
 from rucket.store.index.sqlite_index import SqliteIndexReader
 from tests.storage.bitrot.image import Image, RowKey, Stored, flipped, make_image, opened, rows_of

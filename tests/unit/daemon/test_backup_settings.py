@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.daemon.cluster_backup import clear_scratch, open_target
-from rucket.daemon.settings import Settings
-from rucket.daemon.settings_sources import load_settings
+from rucket.backup.cluster_backup import clear_scratch, open_target
+from rucket.config.settings import Settings
+from rucket.config.sources import load_settings
 from rucket.model.errors import ConfigurationError
 
 if TYPE_CHECKING:

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.cluster.placement import Rule
-from rucket.daemon import cluster_nodes as region_nodes_module
-from rucket.daemon.cluster_nodes import describe_itself, present_nodes, read_cluster
-from rucket.daemon.cluster_settings import ClusterSettings
+from rucket.config.cluster import ClusterSettings
+from rucket.daemon.membership import cluster_nodes as region_nodes_module
+from rucket.daemon.membership.cluster_nodes import describe_itself, present_nodes, read_cluster
 from rucket.model.records import NodeState, PlacementChoice
 from rucket.ports.cluster import ClusterView, MemberView
 from rucket.ports.index import Table

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from pydantic import ValidationError
 
-from rucket.daemon.cluster_settings import ClusterSettings
-from rucket.daemon.member_sources import DnsSource, Ec2Source, parse_source
-from rucket.daemon.settings import Settings
+from rucket.config.cluster import ClusterSettings
+from rucket.config.discovery import DnsSource, Ec2Source, parse_source
+from rucket.config.settings import Settings
 
 PEERS = ("a=10.0.0.1:9002", "b=10.0.0.2:9002", "c=[fd00::3]:9002")
 DNS = "dns:_rucket._tcp.store.test"

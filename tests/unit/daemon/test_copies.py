@@ -6,14 +6,14 @@ import asyncio
 import socket
 from typing import TYPE_CHECKING
 
-from rucket.cluster.replicated_blobs import ReplicatedBlobs
-from rucket.daemon.build import build_leases, build_node
-from rucket.daemon.copies import build_replica_repair, connect_cluster, serve_copies
-from rucket.daemon.data_directory import DataDirectory
-from rucket.daemon.devices import open_node_devices, prepare_node_devices
-from rucket.daemon.job_resources import JobResources
-from rucket.daemon.member_log import identity_of
-from rucket.daemon.settings import Settings
+from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
+from rucket.config.settings import Settings
+from rucket.daemon.wiring.build import build_leases, build_node
+from rucket.daemon.wiring.job_resources import JobResources
+from rucket.daemon.wiring.replicas import build_replica_repair, connect_cluster, serve_copies
+from rucket.daemon.wiring.replicated_log import identity_of
+from rucket.datadir.data_directory import DataDirectory
+from rucket.devices.node_devices import open_node_devices, prepare_node_devices
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.throttle import Throttle
 from rucket.runtime.asyncio_tasks import AsyncioTasks

@@ -6,17 +6,17 @@ from pathlib import Path
 
 import pytest
 
-from rucket.cluster.cluster_memory import ClusterMemory
 from rucket.cluster.consensus.messages import Greeting
-from rucket.daemon.damaged_metadata import (
+from rucket.cluster.log.consensus_state import ClusterMemory
+from rucket.daemon.metadata_recovery import whole_voters
+from rucket.datadir.damaged_metadata import (
     DamagedMetadataError,
     finding_damage,
     note_damage,
     set_aside_before,
     set_damage_aside,
 )
-from rucket.daemon.data_directory import DataDirectory
-from rucket.daemon.sources_of_refill import whole_voters
+from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import CorruptionError, DeviceError
 from rucket.store.wal.reader import log_extent

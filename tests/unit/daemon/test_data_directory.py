@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.daemon.data_directory import (
+from rucket.datadir.data_directory import (
     DATA_DIRECTORY_FORMAT_VERSION,
     DataDirectory,
     NodeIdentity,

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.daemon.declared_mounts import missing_mount, refuse_missing_mount
+from rucket.datadir.declared_mounts import missing_mount, refuse_missing_mount
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import DataDirectoryError
 

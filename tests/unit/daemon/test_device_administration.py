@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.daemon.data_directory import DataDirectory
-from rucket.daemon.device_administration import DeviceAdministration
+from rucket.datadir.data_directory import DataDirectory
+from rucket.devices.administration import DeviceAdministration
 from rucket.disk.os_disk import OsDisk
 from rucket.ports.index import Table
 from rucket.state.row_contents import decode_row, extents_of

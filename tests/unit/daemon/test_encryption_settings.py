@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from pydantic import ValidationError
 
-from rucket.daemon.settings import Settings
-from rucket.daemon.settings_sources import load_settings
+from rucket.config.settings import Settings
+from rucket.config.sources import load_settings
 from rucket.model.errors import ConfigurationError
 
 if TYPE_CHECKING:

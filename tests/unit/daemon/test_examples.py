@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from rucket.daemon.settings_sources import load_settings
+from rucket.config.sources import load_settings
 
 _EXAMPLES = Path(__file__).parents[3] / "docs" / "examples"
 _SECRET = "a-secret-of-32-characters-for-tests"

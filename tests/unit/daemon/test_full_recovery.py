@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.daemon.data_directory import DataDirectory
-from rucket.daemon.full_recovery import check_fully
+from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import CorruptionError
+from rucket.recovery.full_recovery import check_fully
 from tests.storage.bitrot.image import Image, make_image, opened
 
 if TYPE_CHECKING:

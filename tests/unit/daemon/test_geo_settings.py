@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rucket.daemon.settings_sources import load_settings
+from rucket.config.sources import load_settings
 from rucket.model.errors import ConfigurationError
 
 SECRET = "s" * 32

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.daemon.key_register import KeyRegister, RegisteredKey
+from rucket.datadir.key_registry import KeyRegister, RegisteredKey
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError, CorruptionError, UnknownFormatError
 from tests.unit.service.encryption.keys import ring

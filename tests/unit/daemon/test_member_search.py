@@ -6,16 +6,16 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.daemon import member_search
-from rucket.daemon.cluster_settings import ClusterSettings
-from rucket.daemon.member_search import (
+from rucket.config.cluster import ClusterSettings
+from rucket.config.settings import Settings
+from rucket.daemon.membership import discovery
+from rucket.daemon.membership.discovery import (
     FoundCluster,
     await_members,
     build_finder,
     with_members,
     write_members,
 )
-from rucket.daemon.settings import Settings
 from rucket.model.bind_address import BindAddress
 from rucket.model.errors import ConfigurationError, DataDirectoryError, OperatingError
 from rucket.ports.member_finder import FoundMembers, MemberFinder
@@ -103,7 +103,7 @@ def test_a_node_gives_up_and_says_what_is_missing(look, message) -> None:
 def finder(monkeypatch):
     """Stands for DNS; its looks can be changed."""
     announced = Announced(THREE)
-    monkeypatch.setattr(member_search, "build_finder", lambda _: announced)
+    monkeypatch.setattr(discovery, "build_finder", lambda _: announced)
     return announced
 
 
@@ -191,10 +191,10 @@ def test_who_is_not_among_those_found_is_told_at_once(tmp_path) -> None:
 
 def test_a_node_without_a_name_has_that_of_its_host(finder, tmp_path, monkeypatch) -> None:
     """As pods have; else it is the one at an address of this machine."""
-    monkeypatch.setattr(member_search.socket, "gethostname", lambda: "Node-2.store.test")
+    monkeypatch.setattr(discovery.socket, "gethostname", lambda: "Node-2.store.test")
     assert _start(tmp_path / "a", node_id="").node_id == "node-2"
 
-    monkeypatch.setattr(member_search.socket, "gethostname", lambda: "elsewhere")
+    monkeypatch.setattr(discovery.socket, "gethostname", lambda: "elsewhere")
     elsewhere = {name: ("192.0.2.1", port) for name, (_, port) in THREE.items()}
     finder.looks = [{**elsewhere, "node-3": THREE["node-3"]}]
     assert _start(tmp_path / "b", node_id="").node_id == "node-3"

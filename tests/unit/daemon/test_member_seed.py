@@ -7,15 +7,15 @@ import shutil
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-from rucket.daemon.build import NodeParts, build_node
-from rucket.daemon.devices import prepare_node_devices
-from rucket.daemon.settings import Settings
-from rucket.daemon.sources_of_refill import can_build_index
+from rucket.config.settings import Settings
+from rucket.daemon.metadata_recovery import can_build_index
+from rucket.daemon.wiring.build import NodeParts, build_node
+from rucket.devices.node_devices import prepare_node_devices
 from rucket.ports.index import Table
 from rucket.state.rows import applied_position
 from rucket.store.checkpoints.files import write_dump
 from rucket.store.checkpoints.keeping import CheckpointKeeper
-from rucket.store.index.remembering_reader import RememberingReader
+from rucket.store.index.caching_reader import RememberingReader
 from rucket.store.index.row_stamps import SIZE_BYTES, RowStamps
 from rucket.store.index.sqlite_index import SqliteIndexReader
 from tests.unit.state.applied_log import AppliedLog

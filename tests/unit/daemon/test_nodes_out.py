@@ -11,15 +11,15 @@ import pytest
 
 from rucket.cluster.absences import Absences
 from rucket.cluster.members import Members
-from rucket.daemon import nodes_out
-from rucket.daemon.nodes_out import OwnState, decide_who_is_out
+from rucket.daemon.membership import failure_detection
+from rucket.daemon.membership.failure_detection import OwnState, decide_who_is_out
 from rucket.model.errors import DeviceUnavailableError, InvalidRequest
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.observe.repair_metrics import RepairMetrics
 from rucket.ports.cluster import ClusterView, MemberView, NodeReport
 from rucket.ports.copies import Room
 from rucket.ports.index import Table
-from rucket.service.cluster_administration import announce_maintenance
+from rucket.service.admin.cluster_administration import announce_maintenance
 from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.commands import ChangeClusterNode
 from rucket.state.rows import cluster_nodes
@@ -95,7 +95,7 @@ async def _await_rounds(region: _Region) -> None:
 
 @pytest.fixture(autouse=True)
 def _look_often(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(nodes_out, "LOOK_S", 0.01)
+    monkeypatch.setattr(failure_detection, "LOOK_S", 0.01)
 
 
 def test_the_node_that_leads_takes_another_one_for_out() -> None:

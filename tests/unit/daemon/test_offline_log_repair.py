@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.daemon.data_directory import DataDirectory
-from rucket.daemon.offline_check import verify_data_directory
-from rucket.daemon.offline_log_repair import LogRepairer
+from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import CorruptionError, DataDirectoryError, DeviceError
+from rucket.recovery.log_repair import LogRepairer
+from rucket.recovery.verify import verify_data_directory
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.store.wal.reader import read_segments
 from tests.storage.bitrot.image import Image, make_image, opened, rows_of

@@ -8,10 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.daemon.data_directory import DataDirectory
-from rucket.daemon.offline_acceptance import accept_index
-from rucket.daemon.offline_check import no_progress, verify_data_directory
-from rucket.daemon.offline_rebuild import RebuildChoice, rebuild_index
+from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import (
     ConfigurationError,
@@ -21,6 +18,9 @@ from rucket.model.errors import (
 )
 from rucket.model.records import Content, ObjectMetadata
 from rucket.ports.index import Table
+from rucket.recovery.accept_index import accept_index
+from rucket.recovery.rebuild_index import RebuildChoice, rebuild_index
+from rucket.recovery.verify import no_progress, verify_data_directory
 from rucket.state.commands import PutObject
 from rucket.state.rows import applied_position
 from rucket.store.checkpoints.files import list_checkpoints

@@ -10,14 +10,9 @@ from typing import Any
 
 import pytest
 
-from rucket.daemon.preflight import (
-    check_addresses,
-    check_member_addresses,
-    check_ownership,
-    check_tls,
-    prepare_data_directory,
-)
-from rucket.daemon.settings import Settings
+from rucket.config.settings import Settings
+from rucket.daemon.preflight import check_addresses, check_member_addresses, check_tls
+from rucket.datadir.access import check_ownership, prepare_data_directory
 from rucket.model.errors import ConfigurationError, DataDirectoryError, OperatingError
 from rucket.net.certificate_dates import why_refused
 from rucket.runtime.system import SystemClock
@@ -30,7 +25,7 @@ LIMITED = """
 import resource, sys
 resource.setrlimit(resource.RLIMIT_NOFILE, (64, int(sys.argv[1])))
 from rucket.daemon.preflight import check_open_files
-from rucket.daemon.settings import Settings
+from rucket.config.settings import Settings
 from rucket.observe.log import configure_logging
 configure_logging("info", pretty=True, process="test")
 check_open_files(Settings())

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.daemon.refused_requests import KNOWN_MAX, LINES_MAX, RefusedRequests
-from rucket.wire.request_observer import RequestReport
+from rucket.daemon.telemetry.rejected_requests import KNOWN_MAX, LINES_MAX, RefusedRequests
+from rucket.wire.s3.protocol.request_observer import RequestReport
 
 if TYPE_CHECKING:
     import pytest

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from pydantic import ValidationError
 
-from rucket.daemon.replication_settings import ReplicationSettings
+from rucket.config.replication import ReplicationSettings
 
 _GOOD = {
     "name": "backup",

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.daemon.bucket_logs import BucketLogs
-from rucket.daemon.request_recorder import RequestRecorder
+from rucket.daemon.telemetry.bucket_logs import BucketLogs
+from rucket.daemon.telemetry.request_recorder import RequestRecorder
 from rucket.disk.os_disk import OsDisk
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.store.access_log_spool import AccessLogWriter, SpoolLimits
-from rucket.wire.request_observer import RequestReport
-from rucket.wire.server_access_log import ServerAccessLog
+from rucket.wire.s3.protocol.request_observer import RequestReport
+from rucket.wire.s3.server_access_log import ServerAccessLog
 from tests.unit.fakes import Node
 
 if TYPE_CHECKING:

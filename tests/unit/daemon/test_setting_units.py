@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 import pytest
 from pydantic import BaseModel
 
-from rucket.daemon.setting_units import amount, unit_of
-from rucket.daemon.settings import Settings
-from rucket.daemon.storage_settings import ScrubSettings, SyncSettings, WalSettings
+from rucket.config.settings import Settings
+from rucket.config.storage import ScrubSettings, SyncSettings, WalSettings
+from rucket.config.units import amount, unit_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 from pydantic import ValidationError
 
-from rucket.daemon.settings import Settings, canonical_id_of
+from rucket.config.settings import Settings, canonical_id_of
 
 USER = {"name": "alice", "access_key": "ALICEKEY", "secret_key": "alices-own-secret"}
 OWN = {"access_key": "ROOTKEY", "secret_key": "roots-own-secret"}

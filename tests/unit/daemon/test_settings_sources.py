@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from rucket.daemon import settings_sources
-from rucket.daemon.settings_sources import load_settings
+from rucket.config import sources
+from rucket.config.sources import load_settings
 from rucket.model.errors import ConfigurationError
 
 
@@ -51,7 +51,7 @@ def test_the_usual_places_are_looked_at_in_order(
     """./rucket.toml, then the system's, then none."""
     system = tmp_path / "system.toml"
     system.write_text('[server]\nregion = "system"')
-    monkeypatch.setattr(settings_sources, "SETTINGS_FILES", (Path("rucket.toml"), system))
+    monkeypatch.setattr(sources, "SETTINGS_FILES", (Path("rucket.toml"), system))
     file.write_text('[server]\nregion = "here"')
 
     assert load_settings(None, {}).server.region == "here"
@@ -65,7 +65,7 @@ def test_a_directory_that_is_closed_to_us_has_no_settings(
     file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """`sudo -u rucket` leaves one where one was, which may be root's home."""
-    monkeypatch.setattr(settings_sources, "SETTINGS_FILES", (Path("rucket.toml"),))
+    monkeypatch.setattr(sources, "SETTINGS_FILES", (Path("rucket.toml"),))
     file.write_text('[server]\nregion = "here"')
     file.parent.chmod(0)
     user = os.geteuid()

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.daemon.span_delivery import SpanDelivery
-from rucket.daemon.tracing_settings import TracingSettings
+from rucket.config.tracing import TracingSettings
+from rucket.daemon.telemetry.span_export import SpanDelivery
 from rucket.net import trace_collector
 from rucket.net.trace_collector import CollectorTarget
 from rucket.observe.metrics import TraceMetrics

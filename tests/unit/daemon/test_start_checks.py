@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rucket.daemon.settings_sources import load_settings
+from rucket.config.sources import load_settings
 from rucket.daemon.start_checks import check_start
 from rucket.model.crc32c import crc32c
 from rucket.model.errors import OperatingError

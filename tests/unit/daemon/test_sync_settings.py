@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from pydantic import ValidationError
 
-from rucket.daemon.settings import Settings
+from rucket.config.settings import Settings
 from rucket.store.sync_strategy import SyncMode, SyncStrategy
 
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rucket.daemon.version_raising import NodeOfCluster, raise_with_others
+from rucket.daemon.membership.version_upgrade import NodeOfCluster, raise_with_others
 from rucket.model.records import ClusterNode, NodeState
 from rucket.ports.index import Table
 from rucket.state.cluster_version import NEWEST, OLDEST, cluster_version

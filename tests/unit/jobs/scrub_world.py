@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from rucket.cluster.copy_readers import LocalBlobs
+from rucket.cluster.blobs.replica_readers import LocalBlobs
 from rucket.jobs.scrubbing import Scrubber, ScrubPace, ScrubPorts
 from rucket.model.names import BlobId
 from rucket.model.records import Content, Extent, ObjectMetadata

@@ -14,8 +14,8 @@ from hypothesis import strategies as st
 
 from rucket.jobs.access_logs import LogDelivery
 from rucket.model.errors import StorageFullError
-from rucket.wire.request_observer import DeletedKey
-from rucket.wire.server_access_log import ServerAccessLog
+from rucket.wire.s3.protocol.request_observer import DeletedKey
+from rucket.wire.s3.server_access_log import ServerAccessLog
 from tests.unit.fakes import NOW_MS, FakeBlobs
 from tests.unit.wire.app_setting import Setting, run
 

@@ -25,7 +25,7 @@ from rucket.model.errors import (
 from rucket.model.records import Content
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.state.commands import DeleteObject, NoteStream, PutObject, decode_command
-from rucket.state.stream_rules import stream_position
+from rucket.state.rules.stream_rules import stream_position
 from tests.unit.fakes import FakeClock, FakeIndex, FakeRandom
 from tests.unit.state.applied_log import AppliedLog, metadata
 

@@ -12,12 +12,12 @@ from rucket.jobs import garbage
 from rucket.jobs.garbage import GarbageCollector, remove_orphans
 from rucket.model.names import BlobId
 from rucket.ports.index import IndexReader, Row, Snapshot, Table
-from rucket.service.objects import Deletion, delete_object
-from rucket.service.read_floor import publish_floor
+from rucket.service.gc_watermark import publish_floor
 from rucket.service.reading import ContentStream
-from rucket.state.abandoned_blobs import ABANDONS_BLOBS
+from rucket.service.s3.objects import Deletion, delete_object
 from rucket.state.commands import RaiseClusterVersion
 from rucket.state.rows import applied_position
+from rucket.state.rules.abandoned_blobs import ABANDONS_BLOBS
 from tests.unit.service.actions import put
 from tests.unit.service.payloads import MIB, content
 from tests.unit.service.world import World
@@ -25,8 +25,8 @@ from tests.unit.service.world import World
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rucket.service.objects import OpenObject
     from rucket.service.reading import Piece
+    from rucket.service.s3.objects import OpenObject
 
 
 @pytest.fixture

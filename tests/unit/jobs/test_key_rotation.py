@@ -14,8 +14,8 @@ from rucket.model.errors import CommitUnknownError
 from rucket.model.records import ObjectMetadata
 from rucket.ports.index import Table
 from rucket.service.encryption.object_encryption import ObjectEncryption
-from rucket.service.multipart import UploadName, create_upload, pending_upload
-from rucket.service.new_objects import metadata_of
+from rucket.service.s3.multipart import UploadName, create_upload, pending_upload
+from rucket.service.s3.new_objects import metadata_of
 from rucket.state.commands import RewrapDataKey
 from rucket.state.rows import OBJECT, UPLOAD
 from tests.unit.service.actions import DESCRIPTION, find, put, read

@@ -20,8 +20,8 @@ from rucket.model.configurations import (
 )
 from rucket.model.names import BlobId
 from rucket.model.records import BucketInfo, ObjectMetadata
-from rucket.service.buckets import put_configuration
-from rucket.service.lifecycle_rules import DAY_MS, expiration_of
+from rucket.service.s3.buckets import put_configuration
+from rucket.service.s3.lifecycle_rules import DAY_MS, expiration_of
 from rucket.state.rows import find_bucket, find_object_with_content
 from tests.unit.wire.app_setting import run
 

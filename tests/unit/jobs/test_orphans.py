@@ -16,9 +16,7 @@ from rucket.model.names import BlobId
 from rucket.model.records import Content, Extent, Part
 from rucket.ports.index import Table
 from rucket.service.commits import new_commit_id
-from rucket.service.ingest import commit_new_blobs, committing, store_small_blob
-from rucket.state import abandoned_blobs
-from rucket.state.abandoned_blobs import ABANDONS_BLOBS, TOO_LATE
+from rucket.service.s3.ingest import commit_new_blobs, committing, store_small_blob
 from rucket.state.commands import (
     AbandonBlobs,
     MergeVersion,
@@ -31,6 +29,8 @@ from rucket.state.commands import (
 from rucket.state.object_versions import name_of
 from rucket.state.outcomes import Committed
 from rucket.state.recount import all_rows
+from rucket.state.rules import abandoned_blobs
+from rucket.state.rules.abandoned_blobs import ABANDONS_BLOBS, TOO_LATE
 from tests.unit.service.world import World
 from tests.unit.state.applied_log import metadata
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.jobs.refitting import LOOK_S_MAX, LOOK_S_MIN, Refitting
+from rucket.jobs.reencoding import LOOK_S_MAX, LOOK_S_MIN, Refitting
 from rucket.model.errors import DeviceUnavailableError
 from rucket.model.records import MultipartUpload, ObjectMetadata, Part
 from rucket.ports.index import Table

@@ -33,7 +33,7 @@ from rucket.state.commands import (
 )
 from rucket.state.last_access_settings import LAST_ACCESS_SETTING
 from rucket.state.rows import find_bucket, find_object
-from rucket.state.stream_rules import stream_note
+from rucket.state.rules.stream_rules import stream_note
 from tests.unit.fakes import NOW_MS, SETTINGS, Node
 from tests.unit.state.applied_log import AppliedLog, metadata
 

@@ -16,9 +16,9 @@ from rucket.model.names import BlobId
 from rucket.model.records import BucketStatistics
 from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.ports.index import IndexReader, ReadSnapshot, Row, Table
-from rucket.state.abandoned_blobs import ABANDONS_BLOBS
 from rucket.state.commands import RaiseClusterVersion
 from rucket.state.rows import object_row_key, put_statistics
+from rucket.state.rules.abandoned_blobs import ABANDONS_BLOBS
 from tests.unit.collecting import collect_garbage
 from tests.unit.jobs.scrub_world import BYTES_PER_S_MAX, CYCLE_S, ScrubWorld
 

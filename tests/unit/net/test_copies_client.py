@@ -6,7 +6,7 @@ from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any
 
 from rucket.model.names import ID_SIZE_BYTES, BlobId
-from rucket.net.copies_client import CopiesClient
+from rucket.net.replica_client import CopiesClient
 from tests.unit.cluster.loopback_cluster import PATIENCE_S, Node, ServiceLoop
 
 if TYPE_CHECKING:

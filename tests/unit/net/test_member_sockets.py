@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import pytest
 import uvloop
 
-from rucket.net.member_hello import MEMBER_FEATURE_LEVEL, encode_member_hello
+from rucket.net.member_handshake import MEMBER_FEATURE_LEVEL, encode_member_hello
 from rucket.net.member_identity import MemberIdentity, server_name
 from rucket.net.member_sockets import (
     CONNECTIONS_PER_MEMBER_MAX,

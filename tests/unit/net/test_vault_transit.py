@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.daemon.encryption_settings import EncryptionSettings
-from rucket.daemon.vault_settings import VaultSettings
+from rucket.config.encryption import EncryptionSettings
+from rucket.config.vault import VaultSettings
 from rucket.model.errors import (
     AccessDenied,
     ConfigurationError,

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.service import objects
-from rucket.service.new_objects import ObjectDescription, metadata_of
-from rucket.service.objects import OpenObject, StoredObject, open_object
 from rucket.service.reading import ByteSpan, ContentStream
+from rucket.service.s3 import objects
+from rucket.service.s3.new_objects import ObjectDescription, metadata_of
+from rucket.service.s3.objects import OpenObject, StoredObject, open_object
 from rucket.state.commands import WriteCondition
 from tests.unit.service.payloads import TestPayload
 from tests.unit.service.world import OWNER_ID, World, find_current

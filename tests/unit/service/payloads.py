@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.ports.tasks import Tasks
-    from rucket.service.ingest import Hasher
+    from rucket.service.s3.ingest import Hasher
 
 KIB = 1024
 MIB = 1024 * KIB

@@ -10,7 +10,7 @@ import pytest
 from rucket.model.errors import InvalidArgument, InvalidRequest, NoSuchNode, RegionNeedsNode
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import NodeState
-from rucket.service.cluster_administration import (
+from rucket.service.admin.cluster_administration import (
     MAINTENANCE_S_MAX,
     add_node,
     announce_maintenance,

@@ -9,7 +9,7 @@ import pytest
 
 from rucket.jobs.garbage import ORPHAN_AGE_MS_MIN
 from rucket.model.errors import ConditionalRequestConflict, CorruptionError
-from rucket.service.content_moving import move_to_class
+from rucket.service.s3.content_moving import move_to_class
 from rucket.state.commands import DeleteObject
 from rucket.state.object_versions import name_of
 from rucket.state.rows import reference_count

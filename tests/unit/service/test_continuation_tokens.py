@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rucket.model.errors import InvalidArgument
-from rucket.service.continuation_tokens import make_token, read_token
+from rucket.service.s3.continuation_tokens import make_token, read_token
 
 
 @given(st.text(alphabet=st.characters(exclude_categories=["Cs"])))

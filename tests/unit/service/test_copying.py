@@ -15,17 +15,17 @@ from rucket.model.errors import (
     PreconditionFailed,
 )
 from rucket.model.records import Checksum, Content, Extent, ObjectMetadata, Record
-from rucket.service.copying import COPY_ATTEMPTS_MAX, CopyPlan, PartPlan, copy_object, copy_part
-from rucket.service.multipart import (
+from rucket.service.reading import ByteSpan
+from rucket.service.s3.copying import COPY_ATTEMPTS_MAX, CopyPlan, PartPlan, copy_object, copy_part
+from rucket.service.s3.multipart import (
     PART_SIZE_BYTES_MIN,
     RequestedPart,
     UploadName,
     complete_upload,
     create_upload,
 )
-from rucket.service.new_objects import ObjectDescription, metadata_of
-from rucket.service.objects import Deletion, StoredObject, delete_object
-from rucket.service.reading import ByteSpan
+from rucket.service.s3.new_objects import ObjectDescription, metadata_of
+from rucket.service.s3.objects import Deletion, StoredObject, delete_object
 from rucket.state.commands import (
     AbortMultipartUpload,
     DeleteObject,

@@ -13,16 +13,16 @@ from rucket.model.errors import CorruptionError, RegionRefusesError, UnknownForm
 from rucket.model.records import Record
 from rucket.model.region_messages import Batch, SentEntity
 from rucket.ports.index import Table
-from rucket.service import iam
 from rucket.service.geo.incoming import IncomingChanges
-from rucket.service.users import find_requester
+from rucket.service.identity import iam
+from rucket.service.identity.users import find_requester
 from rucket.state.commands import MergeEntities, PutEntities
 from rucket.state.entities import ENTITY, EntityKind, entity_row_key, find_entity, latest_or_deleted
 from rucket.state.entity_kinds import KINDS
 from rucket.state.outcomes import Committed, Conflicted, Rejected
 from rucket.state.row_contents import decode_row
 from rucket.state.rows import Codec
-from rucket.state.user_facts import INACTIVE_KEY
+from rucket.state.users.user_facts import INACTIVE_KEY
 from tests.unit.fakes import ROOT, FakeIndex
 from tests.unit.service.replicating_sites import Site, Sites, settle, with_sites
 

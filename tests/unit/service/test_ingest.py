@@ -16,13 +16,13 @@ from rucket.model.errors import (
     StorageFullError,
 )
 from rucket.model.names import BlobId
-from rucket.service.ingest import (
+from rucket.service.s3.ingest import (
     BUFFER_SIZE_BYTES,
     Ingested,
     commit_new_blobs,
     ingest,
 )
-from rucket.service.new_objects import ObjectDescription, metadata_of
+from rucket.service.s3.new_objects import ObjectDescription, metadata_of
 from rucket.service.upload_memory import UploadMemory
 from rucket.state.commands import PutObject
 from tests.simulator.errors import Cancelled

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from rucket.model.records import ObjectMetadata
 from rucket.ports.index import Table
-from rucket.service.listing import (
+from rucket.service.s3.listing import (
     ROWS_PER_SNAPSHOT_MAX,
     ListingQuery,
     ObjectPage,

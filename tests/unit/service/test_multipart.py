@@ -18,7 +18,7 @@ from rucket.model.errors import (
 )
 from rucket.model.records import Checksum, MultipartUpload, PartSummary, Record
 from rucket.ports.index import Table
-from rucket.service.multipart import (
+from rucket.service.s3.multipart import (
     COMPLETE_ATTEMPTS_MAX,
     PART_SIZE_BYTES_MIN,
     CompletedParts,
@@ -30,8 +30,8 @@ from rucket.service.multipart import (
     parse_upload_id,
     put_part,
 )
-from rucket.service.new_objects import metadata_of
-from rucket.service.objects import Deletion, StoredObject, delete_object
+from rucket.service.s3.new_objects import metadata_of
+from rucket.service.s3.objects import Deletion, StoredObject, delete_object
 from rucket.state.commands import CompleteMultipartUpload, PutPart, WriteCondition
 from rucket.state.rows import CONTENT, PART, part_row_key
 from tests.unit.service.actions import DESCRIPTION, find, put, read

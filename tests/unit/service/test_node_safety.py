@@ -13,10 +13,10 @@ from rucket.model.errors import RegionNeedsNode
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import NodeState
 from rucket.ports.cluster import BlobRedundancy, ClusterView, MemberView
-from rucket.service import node_safety
-from rucket.service.cluster_administration import remove_node
-from rucket.service.node_safety import Check, check_nodes
-from rucket.service.redundancy_survey import Survey
+from rucket.service.admin import node_safety
+from rucket.service.admin.cluster_administration import remove_node
+from rucket.service.admin.node_safety import Check, check_nodes
+from rucket.service.admin.redundancy_survey import Survey
 from rucket.state.commands import ChangeClusterNode
 from rucket.state.rows import cluster_nodes
 from tests.unit.cluster_fakes import FakeCluster, FakeRepairBacklog, gateway_of

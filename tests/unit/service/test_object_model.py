@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.model.errors import NoSuchKey
-from rucket.service.copying import CopyPlan, copy_object
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption
-from rucket.service.multipart import (
+from rucket.service.reading import ByteSpan
+from rucket.service.s3.copying import CopyPlan, copy_object
+from rucket.service.s3.multipart import (
     PART_SIZE_BYTES_MIN,
     RequestedPart,
     UploadName,
@@ -18,9 +19,8 @@ from rucket.service.multipart import (
     create_upload,
     put_part,
 )
-from rucket.service.new_objects import metadata_of
-from rucket.service.objects import Deletion, delete_object
-from rucket.service.reading import ByteSpan
+from rucket.service.s3.new_objects import metadata_of
+from rucket.service.s3.objects import Deletion, delete_object
 from rucket.state.commands import WriteCondition
 from tests.unit.service.actions import DESCRIPTION, finder, put, read
 from tests.unit.service.encryption.keys import ring

@@ -8,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rucket.model.errors import StorageFullError
+from rucket.service.gc_watermark import publish_floor
 from rucket.service.open_readers import OpenReaders
-from rucket.service.read_floor import publish_floor
 from tests.unit.service.actions import put
 from tests.unit.service.payloads import MIB, content
 from tests.unit.service.world import World

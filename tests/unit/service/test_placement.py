@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.service.copying import CopyPlan, copy_object
-from rucket.service.multipart import UploadName, create_upload, pending_upload
-from rucket.service.new_objects import metadata_of
+from rucket.service.s3.copying import CopyPlan, copy_object
+from rucket.service.s3.multipart import UploadName, create_upload, pending_upload
+from rucket.service.s3.new_objects import metadata_of
 from rucket.state.commands import WriteCondition
 from rucket.state.placement import placement_group
 from tests.unit.service.actions import DESCRIPTION, find, finder, put

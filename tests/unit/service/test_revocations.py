@@ -13,18 +13,18 @@ from rucket.daemon.user_conversion import finish_user_conversion
 from rucket.model.errors import ConfigurationError, LimitExceeded
 from rucket.model.region_messages import Result
 from rucket.ports.index import Table
-from rucket.service import iam, user_administration
 from rucket.service.geo import restoring
 from rucket.service.geo.incoming import IncomingChanges
-from rucket.service.user_administration import UserRequest
-from rucket.service.users import find_credentials, find_requester
-from rucket.state import user_conversion
+from rucket.service.identity import iam, user_administration
+from rucket.service.identity.user_administration import UserRequest
+from rucket.service.identity.users import find_credentials, find_requester
 from rucket.state.changes import AccessKeyChange, UserChange
 from rucket.state.commands import PutEntities
 from rucket.state.outcomes import Rejected
 from rucket.state.rows import USER, find_user
-from rucket.state.user_facts import INACTIVE_KEY, INLINE_POLICY, POLICIES_SIZE_BYTES_MAX
-from rucket.state.user_view import find_user_by_id, is_converted
+from rucket.state.rules import user_conversion
+from rucket.state.users.user_facts import INACTIVE_KEY, INLINE_POLICY, POLICIES_SIZE_BYTES_MAX
+from rucket.state.users.user_view import find_user_by_id, is_converted
 from tests.simulation.geo.administrators import policy
 from tests.simulation.geo.revocations import identities
 from tests.unit.service.replicating_sites import Site, Sites, settle, with_sites

@@ -1,7 +1,7 @@
 """The readiness of a node whose devices fill up."""
 
 from rucket.model.errors import OperatingError
-from rucket.service.room_health import LOOK_INTERVAL_S, RoomHealth
+from rucket.service.capacity_health import LOOK_INTERVAL_S, RoomHealth
 from tests.simulator.test_scheduler import Run
 
 

@@ -1,4 +1,4 @@
-"""Secrets at rest. Source: the byte layout in `rucket.service.sealed_secrets`."""
+"""Secrets at rest. Source: the byte layout in `rucket.service.identity.sealed_secrets`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import pytest
 
 from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.model.records import AccessKey
-from rucket.service.sealed_secrets import SecretSealer
+from rucket.service.identity.sealed_secrets import SecretSealer
 from tests.unit.fakes import FakeRandom
 
 SEALING_KEY = bytes(range(32))

@@ -8,9 +8,9 @@ import pytest
 
 from rucket.model.errors import NoSuchUpload
 from rucket.model.records import Content, Part
-from rucket.service.multipart import UploadName, create_upload, put_part_command
-from rucket.service.new_objects import metadata_of
-from rucket.service.upload_listing import PartPage, UploadQuery, list_parts, list_uploads
+from rucket.service.s3.multipart import UploadName, create_upload, put_part_command
+from rucket.service.s3.new_objects import metadata_of
+from rucket.service.s3.upload_listing import PartPage, UploadQuery, list_parts, list_uploads
 from tests.unit.service.actions import DESCRIPTION
 from tests.unit.service.world import OWNER_ID, World
 

@@ -10,8 +10,8 @@ from rucket.model.records import Content, Extent, ObjectMetadata
 from rucket.ports.log import LogEntry
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption
 from rucket.service.gateway import Gateway, ServiceSettings
-from rucket.service.objects import OpenObject, open_object
 from rucket.service.reading import ByteSpan, ContentStream
+from rucket.service.s3.objects import OpenObject, open_object
 from rucket.state.apply import apply_entries
 from rucket.state.commands import CreateBucket, PutObject, encode_command
 from rucket.state.outcomes import Outcome, RecentOutcomes

@@ -16,7 +16,7 @@ from rucket.state.commands import (
     CreateBucket,
     encode_command,
 )
-from rucket.state.leftover_rules import REMOVAL_LIMITS
+from rucket.state.deferred_deletions import REMOVAL_LIMITS
 from rucket.state.outcomes import Committed, Outcome, RecentOutcomes
 from rucket.state.rows import (
     BUCKET,

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.ports.index import Table
-from rucket.state.bucket_merging import bucket_state
 from rucket.state.changes import (
     AccessKeyChange,
     BucketChange,
@@ -41,8 +40,9 @@ from rucket.state.rows import (
     find_user,
     find_user_name,
 )
+from rucket.state.rules.bucket_merging import bucket_state
 from rucket.state.tombstones import winner_over
-from rucket.state.user_merging import access_key_changed_hlc, user_changed_hlc
+from rucket.state.users.user_merging import access_key_changed_hlc, user_changed_hlc
 from tests.unit.state.applied_log import AppliedLog, keys_of
 
 if TYPE_CHECKING:

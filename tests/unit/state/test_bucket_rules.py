@@ -18,7 +18,7 @@ from rucket.state.commands import (
     PutObject,
     PutPart,
 )
-from rucket.state.leftover_rules import REMOVAL_LIMITS
+from rucket.state.deferred_deletions import REMOVAL_LIMITS
 from rucket.state.outcomes import Committed, Rejected
 from rucket.state.rows import find_bucket, owner_prefix
 from tests.unit.state.applied_log import (

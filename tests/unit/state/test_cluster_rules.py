@@ -6,11 +6,11 @@ import pytest
 
 from rucket.model.errors import NoSuchNode, RegionNeedsNode
 from rucket.model.records import NodeState
-from rucket.state.cluster_rules import change_node
 from rucket.state.cluster_version import NEWEST, OLDEST, raise_cluster_version
 from rucket.state.commands import ChangeClusterNode, RaiseClusterVersion
 from rucket.state.outcomes import Committed, Rejected
 from rucket.state.rows import cluster_nodes
+from rucket.state.rules.cluster_rules import change_node
 from tests.unit.fakes import FakeIndex
 
 ID = bytes(16)

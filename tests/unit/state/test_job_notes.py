@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from rucket.model.records import StreamPosition
-from rucket.state.cluster_rules import pause_moving
 from rucket.state.commands import NoteStream, PauseMoving
 from rucket.state.job_notes import job_switches, pause_job, start_job
-from rucket.state.stream_rules import note_stream
+from rucket.state.rules.cluster_rules import pause_moving
+from rucket.state.rules.stream_rules import note_stream
 from rucket.store.log_cursors import LogNeededByStreams
 from tests.unit.fakes import FakeIndex
 

@@ -25,7 +25,7 @@ from rucket.state.commands import (
     PutObject,
     PutPart,
 )
-from rucket.state.leftover_rules import REMOVAL_LIMITS
+from rucket.state.deferred_deletions import REMOVAL_LIMITS
 from rucket.state.outcomes import Rejected
 from rucket.state.rows import BUCKET, find_bucket, key_of_upload_row
 from tests.unit.state.applied_log import (

@@ -11,7 +11,6 @@ from hypothesis import strategies as st
 from rucket.model.configurations import OBJECT_LOCK
 from rucket.model.records import NULL_VERSION, AccessKey, Content, IamUser, Retention, User
 from rucket.ports.index import Table
-from rucket.state.bucket_merging import bucket_state
 from rucket.state.changes import VersionChange
 from rucket.state.commands import (
     ChangeObject,
@@ -38,8 +37,9 @@ from rucket.state.rows import (
     find_statistics,
     find_user,
 )
+from rucket.state.rules.bucket_merging import bucket_state
+from rucket.state.rules.version_merging import Need, need_of
 from rucket.state.tombstones import conflicts_of
-from rucket.state.version_merging import Need, need_of
 from tests.unit.state.applied_log import OTHER_OWNER_ID, OWNER_ID, keys_of, metadata, recount
 from tests.unit.state.joined_regions import Region
 

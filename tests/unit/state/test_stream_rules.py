@@ -8,7 +8,7 @@ from rucket.model.records import StreamPosition
 from rucket.ports.index import Table
 from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.commands import EndStream, NoteStream, StreamNote
-from rucket.state.stream_rules import (
+from rucket.state.rules.stream_rules import (
     end_stream,
     note_stream,
     stream_note,

@@ -21,10 +21,11 @@ _REMOVING = frozenset({"remove", "delete", "unlink", "rmtree", "rmdir", "remove_
 _ALLOWED = {
     "store/backups/removal.py:remove_from_target": "the function that checks every removal",
     "store/backups/directory_target.py:remove": "implements the port",
-    "wire/s3_backup_target.py:remove": "implements the port",
-    "wire/s3_backup_lock.py:_release": "deletes only the lock and the claim",
-    "daemon/backup.py:copy_blob": "replaces a copy that cannot be opened",
-    "daemon/cluster_backup.py:_empty": "empties a scratch directory in the data directory",
+    "wire/s3_client/backup_target.py:remove": "implements the port",
+    "wire/s3_client/backup_lock.py:_release": "deletes only the lock and the claim",
+    "backup/node_backup.py:copy_blob": "replaces a copy that cannot be opened",
+    "backup/cluster_backup.py:_empty": "empties a scratch directory in the data directory",
+    "backup/restored_devices.py:register": "removes the restore marker from a device",
 }
 
 

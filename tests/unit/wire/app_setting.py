@@ -13,7 +13,7 @@ from tests.unit.in_process_client import Client
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from rucket.wire.request_observer import RequestReport
+    from rucket.wire.s3.protocol.request_observer import RequestReport
 
 
 @dataclass

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rucket.service import users
+from rucket.service.identity import users
 from rucket.wire.app import make_app
 from tests.unit.cluster_fakes import FakeCluster, gateway_of
 from tests.unit.fakes import ALICE, ROOT, Node

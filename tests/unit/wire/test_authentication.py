@@ -9,12 +9,12 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from rucket.wire.app import make_app
-from rucket.wire.percent_encoding import uri_encode
+from rucket.wire.http.percent_encoding import uri_encode
+from rucket.wire.http.timestamps import format_http_date
 from rucket.wire.sigv2.signature import sign
 from rucket.wire.sigv2.string_to_sign import SIGNED_PARAMETERS, strings_to_sign
 from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.signer import SigningCredentials, presign_query
-from rucket.wire.timestamps import format_http_date
 from tests.unit.fakes import ALICE, BOB, NOW_MS, Node
 from tests.unit.in_process_client import HOST, Answer, Client
 

@@ -24,7 +24,7 @@ from rucket.model.errors import (
 )
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.service.upload_memory import UploadMemory
-from rucket.wire.body import IncomingBytes, RequestBody, read_promises, read_small
+from rucket.wire.s3.protocol.body import IncomingBytes, RequestBody, read_promises, read_small
 from rucket.wire.sigv4.payload_hash import parse_payload_hash
 from rucket.wire.sigv4.signature import SigningContext
 from tests.unit.fakes import SETTINGS, FakeClock

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rucket.model.errors import InvalidArgument, InvalidRange, InvalidRequest, S3Error
-from rucket.wire.byte_ranges import (
+from rucket.wire.s3.protocol.byte_ranges import (
     ByteRange,
     check_copy_source_range,
     parse_copy_source_range,

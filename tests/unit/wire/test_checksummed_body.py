@@ -14,7 +14,7 @@ import pytest
 from rucket.model.checksums import ChecksumAlgorithm
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.service.upload_memory import UploadMemory
-from rucket.wire.body import ChecksummedBody, IncomingBytes, RequestBody, read_promises
+from rucket.wire.s3.protocol.body import ChecksummedBody, IncomingBytes, RequestBody, read_promises
 from rucket.wire.sigv4.payload_hash import parse_payload_hash
 from rucket.wire.sigv4.signature import SigningContext
 from tests.unit.fakes import SETTINGS, FakeClock

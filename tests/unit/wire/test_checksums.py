@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from rucket.model.checksums import ChecksumAlgorithm, ChecksumType
 from rucket.model.errors import BadDigest, InvalidRequest, S3Error
-from rucket.wire.checksums import (
+from rucket.wire.s3.protocol.checksums import (
     check_digest,
     combined_checksum,
     composite_checksum,

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.ports.index import Table
-from rucket.store.index.patient_reader import COLD_S, SqlitePatientReader
+from rucket.store.index.offloading_reader import COLD_S, SqlitePatientReader
 from rucket.wire.app import make_app
 from tests.unit.fakes import ALICE, FakeIndex
 from tests.unit.in_process_client import Client

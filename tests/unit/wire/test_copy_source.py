@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rucket.model.errors import InvalidArgument, KeyTooLongError, S3Error
-from rucket.wire.copy_source import CopySource, parse_copy_source
-from rucket.wire.percent_encoding import uri_encode
+from rucket.wire.http.percent_encoding import uri_encode
+from rucket.wire.s3.protocol.copy_source import CopySource, parse_copy_source
 
 
 @pytest.mark.parametrize(

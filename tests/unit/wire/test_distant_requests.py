@@ -11,7 +11,7 @@ import pytest
 
 from rucket.model.configurations import PLACEMENT, BucketPlacement, encode_configuration
 from rucket.model.errors import RegionRefusesError, RegionUnreachableError
-from rucket.service.buckets import existing_bucket, put_configuration
+from rucket.service.s3.buckets import existing_bucket, put_configuration
 from rucket.wire.app import make_app
 from tests.unit.fakes import ALICE, Node
 from tests.unit.in_process_client import Client

@@ -14,7 +14,7 @@ from rucket.model.errors import (
     S3Error,
     SignatureDoesNotMatch,
 )
-from rucket.wire.error_document import message_of, render, status_of
+from rucket.wire.s3.protocol.error_document import message_of, render, status_of
 
 
 def all_error_classes(root: type[S3Error] = S3Error) -> list[type[S3Error]]:

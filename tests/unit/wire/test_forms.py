@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.model.errors import AccessDenied
-from rucket.wire.post_policy import check_form_policy
+from rucket.wire.s3.objects.post_policy import check_form_policy
 from tests.unit.fakes import NOW_MS
 from tests.unit.in_process_client import Transfer
 from tests.unit.wire.app_setting import Setting, run

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rucket.wire.header_text import decode_text, encode_text, readable_header
+from rucket.wire.s3.protocol.header_text import decode_text, encode_text, readable_header
 
 TEXTS = st.text(st.characters(codec="utf-8"))
 

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rucket.model.errors import InvalidArgument, InvalidDigest, InvalidRequest, S3Error
-from rucket.wire.headers import (
+from rucket.wire.http.headers import (
     collect_content_headers,
     is_aws_chunked,
     parse_content_length,
@@ -19,8 +19,8 @@ from rucket.wire.headers import (
     response_overrides,
     strip_aws_chunked,
 )
-from rucket.wire.percent_encoding import uri_encode
-from rucket.wire.request_target import parse_query
+from rucket.wire.http.percent_encoding import uri_encode
+from rucket.wire.http.request_target import parse_query
 
 
 def test_content_headers_are_kept() -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rucket.wire.ordinary_headers import ORDINARY_HEADERS
+from rucket.wire.s3.protocol.common_headers import ORDINARY_HEADERS
 from tests.service_model import MODEL
 
 LOOKED_AT_IN_ANY_CASE = {

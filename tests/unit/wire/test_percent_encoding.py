@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rucket.model.errors import InvalidURI
-from rucket.wire.percent_encoding import percent_decode, uri_encode
+from rucket.wire.http.percent_encoding import percent_decode, uri_encode
 
 
 @given(data=st.binary(), keep_slash=st.booleans())

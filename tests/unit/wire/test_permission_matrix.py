@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import quote
 
 from rucket.ports.index import Table
-from rucket.wire import routing
+from rucket.wire.s3 import routing
 from tests.unit.fakes import ALICE, BOB, ROOT
 from tests.unit.service.authorization import reference
 from tests.unit.service.authorization.reference import ALL_USERS, Caller

@@ -8,14 +8,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rucket.wire.preconditions import (
+from rucket.wire.http.timestamps import format_http_date
+from rucket.wire.s3.protocol.preconditions import (
     COPY_SOURCE,
     UNCONDITIONAL,
     Verdict,
     parse_entity_tags,
     parse_preconditions,
 )
-from rucket.wire.timestamps import format_http_date
 
 ETAG = "abc-2"
 MODIFIED_MS = 1_369_353_600_123

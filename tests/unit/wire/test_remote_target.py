@@ -16,9 +16,9 @@ from rucket.service.bucket_replication.targets import (
     TargetFailedError,
 )
 from rucket.state.causality import IN_PLACE
-from rucket.wire import remote_target
-from rucket.wire.remote_target import RemoteTarget
-from rucket.wire.s3_peer import S3Peer, WrongRegionError
+from rucket.wire.s3_client import replication_target
+from rucket.wire.s3_client.peer import S3Peer, WrongRegionError
+from rucket.wire.s3_client.replication_target import RemoteTarget
 from rucket.wire.sigv4.signer import SigningCredentials
 from tests.unit.service.actions import put
 from tests.unit.service.world import World, find_current
@@ -134,8 +134,8 @@ def test_an_object_is_sent_no_faster_than_it_may_be():
 
 def test_what_is_too_large_for_a_request_goes_in_parts(monkeypatch):
     """Each is compared with what has arrived of it."""
-    monkeypatch.setattr(remote_target, "PUT_SIZE_BYTES_MAX", 1000)
-    monkeypatch.setattr(remote_target, "_PART_SIZE_BYTES_MIN", 2_000_000)
+    monkeypatch.setattr(replication_target, "PUT_SIZE_BYTES_MAX", 1000)
+    monkeypatch.setattr(replication_target, "_PART_SIZE_BYTES_MIN", 2_000_000)
     data = bytes(range(256)) * 20_000
     server = _Server()
 
@@ -152,7 +152,7 @@ def test_what_is_too_large_for_a_request_goes_in_parts(monkeypatch):
 
 def test_all_that_changes_in_place_is_brought_there_but_acls():
     """Which name users of this server. Something new has to be brought, or be named here."""
-    assert {*IN_PLACE} - remote_target.CHANGED_THERE == {"acl"}
+    assert {*IN_PLACE} - replication_target.CHANGED_THERE == {"acl"}
 
 
 @pytest.mark.parametrize(

@@ -10,10 +10,10 @@ import pytest
 
 from rucket.service.authorization.condition_keys import TOLD_KEYS
 from rucket.service.authorization.requester import ANONYMOUS, Requester
-from rucket.wire.body import NO_BODY
-from rucket.wire.operation import S3Request
-from rucket.wire.request_conditions import RequestConditions
-from rucket.wire.request_target import parse_query
+from rucket.wire.http.request_target import parse_query
+from rucket.wire.s3.protocol.body import NO_BODY
+from rucket.wire.s3.protocol.operation import S3Request
+from rucket.wire.s3.protocol.request_conditions import RequestConditions
 from tests.unit.fakes import BOB, NOW_MS
 from tests.unit.wire.app_setting import Setting, run
 

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 
 from rucket.model.errors import InvalidArgument, InvalidURI, KeyTooLongError, S3Error
 from rucket.service.gateway import HostNames
-from rucket.wire.percent_encoding import uri_encode
-from rucket.wire.request_target import (
+from rucket.wire.http.percent_encoding import uri_encode
+from rucket.wire.http.request_target import (
     PARAMETERS_MAX,
     bucket_of_host,
     parse_query,

@@ -17,9 +17,9 @@ from rucket.model.errors import BackupTargetError
 from rucket.ports.http_peer import HttpPeer, PeerAnswer, PeerCall, PeerLostError, PeerRequest
 from rucket.runtime.system import SystemRandom
 from rucket.runtime.system_threads import SystemThreads
-from rucket.wire.s3_backup_bucket import S3Place
-from rucket.wire.s3_backup_target import S3BackupTarget
-from rucket.wire.s3_peer import S3Peer
+from rucket.wire.s3_client.backup_bucket import S3Place
+from rucket.wire.s3_client.backup_target import S3BackupTarget
+from rucket.wire.s3_client.peer import S3Peer
 from rucket.wire.sigv4.signer import SigningCredentials
 from tests.unit.fakes import FakeClock
 

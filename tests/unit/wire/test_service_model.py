@@ -18,7 +18,7 @@ from tests.unit.wire.app_setting import Setting
 if TYPE_CHECKING:
     from botocore.awsrequest import AWSPreparedRequest
 
-    from rucket.wire.request_observer import RequestReport
+    from rucket.wire.s3.protocol.request_observer import RequestReport
     from tests.unit.in_process_client import Answer, Client
 
 SAME_REQUEST = {

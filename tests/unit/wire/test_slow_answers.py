@@ -10,7 +10,7 @@ import pytest
 
 from rucket.model.errors import StorageFullError
 from rucket.wire.app import make_app
-from rucket.wire.slow_answers import SIZE_BYTES
+from rucket.wire.s3.slow_responses import SIZE_BYTES
 from tests.unit.fakes import ALICE
 from tests.unit.in_process_client import Client
 from tests.unit.wire.app_setting import Setting, run

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rucket.wire.timestamps import (
+from rucket.wire.http.timestamps import (
     format_basic,
     format_http_date,
     format_iso8601,

@@ -14,10 +14,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rucket.model.errors import S3Error
-from rucket.wire.percent_encoding import uri_encode
+from rucket.wire.http.percent_encoding import uri_encode
+from rucket.wire.http.url_headers import carried_headers
 from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.signer import SigningCredentials, presign_query
-from rucket.wire.url_headers import carried_headers
 from tests.unit.fakes import ALICE, NOW_MS
 from tests.unit.in_process_client import HOST
 from tests.unit.wire.app_setting import Setting

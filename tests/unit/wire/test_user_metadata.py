@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rucket.model.errors import MetadataTooLarge
-from rucket.wire.user_metadata import collect_user_metadata
+from rucket.wire.s3.protocol.user_metadata import collect_user_metadata
 
 
 def test_metadata_is_collected() -> None:

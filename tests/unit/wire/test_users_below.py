@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from rucket.service.authorization.identity_policy import IAM_ACTIONS
-from rucket.wire import iam
+from rucket.wire.iam import api as iam
 from rucket.wire.sigv2.signature import sign
 from tests.unit.wire.app_setting import Setting
 from tests.unit.wire.test_forms import FILE, HEADERS, field

@@ -6,8 +6,8 @@ import json
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from rucket.service import iam
-from rucket.service.users import find_requester
+from rucket.service.identity import iam
+from rucket.service.identity.users import find_requester
 from tests.unit.fakes import ALICE
 from tests.unit.in_process_client import Client
 

@@ -26,7 +26,7 @@ from rucket.ports.log import LogEntry
 from rucket.service.bucket_replication.configuring import put_rules
 from rucket.service.bucket_replication.status import replication_status
 from rucket.service.bucket_replication.targets import ReplicaRefusedError, TargetAwayError
-from rucket.service.buckets import put_configuration, put_versioning
+from rucket.service.s3.buckets import put_configuration, put_versioning
 from rucket.state.commands import encode_command
 from rucket.state.rows import find_bucket, find_object
 from tests.unit.service.world import World

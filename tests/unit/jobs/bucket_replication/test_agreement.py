@@ -7,8 +7,8 @@ from rucket.model.errors import S3Error
 from rucket.model.replication import Place
 from rucket.service.bucket_replication.administration import try_again
 from rucket.service.bucket_replication.targets import TargetAwayError
-from rucket.service.objects import Deletion, delete_object
-from rucket.service.versions import change_object
+from rucket.service.s3.objects import Deletion, delete_object
+from rucket.service.s3.versions import change_object
 from rucket.state.commands import ObjectChanges
 from tests.unit.jobs.bucket_replication.replicated_world import HERE, THERE, ReplicatedWorld
 from tests.unit.service.actions import put

@@ -22,9 +22,9 @@ from rucket.model.replication import Place, SourceSelectionCriteria, Switch
 from rucket.service.authorization.access_control_list import canned_acl
 from rucket.service.bucket_replication.administration import see_replication, try_again
 from rucket.service.bucket_replication.targets import TargetAwayError
-from rucket.service.buckets import put_configuration
-from rucket.service.objects import Deletion, delete_object
-from rucket.service.versions import change_object
+from rucket.service.s3.buckets import put_configuration
+from rucket.service.s3.objects import Deletion, delete_object
+from rucket.service.s3.versions import change_object
 from rucket.state.causality import IN_PLACE, IN_PLACE_HERE
 from rucket.state.commands import (
     EndStream,
@@ -36,7 +36,7 @@ from rucket.state.commands import (
 )
 from rucket.state.object_lock import NO_RETENTION
 from rucket.state.object_versions import name_of
-from rucket.state.stream_rules import stream_positions
+from rucket.state.rules.stream_rules import stream_positions
 from tests.unit.jobs.bucket_replication.replicated_world import HERE, THERE, ReplicatedWorld
 from tests.unit.service.actions import put
 from tests.unit.service.world import OWNER_ID

@@ -18,8 +18,8 @@ from rucket.model.configurations import (
 from rucket.model.replication import Place, Switch
 from rucket.service.bucket_replication.administration import try_again
 from rucket.service.bucket_replication.status import replicated_from_here
-from rucket.service.buckets import put_configuration
-from rucket.service.objects import Deletion, delete_object
+from rucket.service.s3.buckets import put_configuration
+from rucket.service.s3.objects import Deletion, delete_object
 from rucket.state.object_versions import name_of
 from tests.unit.jobs.bucket_replication.replicated_world import HERE, THERE, ReplicatedWorld
 from tests.unit.service.actions import put

@@ -12,9 +12,10 @@ from rucket.model.errors import CorruptionError, EncryptionKeyError, NoSuchKey
 from rucket.model.names import BlobId
 from rucket.model.records import Content, ObjectMetadata
 from rucket.ports.index import Table
-from rucket.service.copying import CopyPlan, PartPlan, copy_object, copy_part
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption
-from rucket.service.multipart import (
+from rucket.service.reading import ByteSpan
+from rucket.service.s3.copying import CopyPlan, PartPlan, copy_object, copy_part
+from rucket.service.s3.multipart import (
     PART_SIZE_BYTES_MIN,
     RequestedPart,
     UploadName,
@@ -22,8 +23,7 @@ from rucket.service.multipart import (
     create_upload,
     put_part,
 )
-from rucket.service.new_objects import metadata_of
-from rucket.service.reading import ByteSpan
+from rucket.service.s3.new_objects import metadata_of
 from rucket.state.commands import WriteCondition, encode_command
 from rucket.state.rows import CONTENT, OBJECT, object_row_key
 from tests.unit.service.actions import DESCRIPTION, find, finder, put, read
@@ -33,7 +33,7 @@ from tests.unit.service.test_copying import _Crc32
 from tests.unit.service.world import OWNER_ID, World, find_current
 
 if TYPE_CHECKING:
-    from rucket.service.objects import StoredObject
+    from rucket.service.s3.objects import StoredObject
 
 MARKER = b"this text is nowhere below the gateway "
 SIZES = {"empty": 0, "inline": 500, "a blob": 1_500, "chunks": 200_000, "pieces": 3 * MIB + 17}

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from rucket.disk.os_disk import OsDisk
 from rucket.ports.index import Table
-from rucket.store.index.remembering_reader import RememberingReader
+from rucket.store.index.caching_reader import RememberingReader
 from rucket.store.index.row_stamps import SIZE_BYTES, RowStamps
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
 from rucket.store.index.stamping_index import StampingIndex

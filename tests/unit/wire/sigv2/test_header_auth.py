@@ -7,11 +7,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rucket.model.errors import S3Error
+from rucket.wire.http.timestamps import format_basic, format_http_date
 from rucket.wire.sigv2 import authentication
 from rucket.wire.sigv2.signature import sign
 from rucket.wire.sigv2.string_to_sign import SIGNED_PARAMETERS, strings_to_sign
 from rucket.wire.sigv4.canonical_request import SignedRequest
-from rucket.wire.timestamps import format_basic, format_http_date
 from tests.unit.wire.sigv2 import vectors
 
 GOOD = f"AWS {vectors.ACCESS_KEY_ID}:{vectors.GET_OBJECT.signature}"

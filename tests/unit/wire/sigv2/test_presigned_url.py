@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rucket.model.errors import S3Error
-from rucket.wire import routing
+from rucket.wire.s3 import routing
 from rucket.wire.sigv2 import authentication
 from rucket.wire.sigv2.string_to_sign import URL_SIGNED_PARAMETERS
 from rucket.wire.sigv4.canonical_request import SignedRequest

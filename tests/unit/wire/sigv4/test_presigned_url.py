@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rucket.model.errors import S3Error
-from rucket.wire.percent_encoding import uri_encode
+from rucket.wire.http.percent_encoding import uri_encode
 from rucket.wire.sigv4 import authentication, presigned_url
 from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.payload_hash import PayloadKind

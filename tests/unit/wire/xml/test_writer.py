@@ -28,11 +28,11 @@ from rucket.model.records import (
     ObjectSummary,
     Part,
 )
-from rucket.service.listing import ListingQuery, ObjectPage
-from rucket.service.objects import DeletedObject
-from rucket.service.upload_listing import ListedUpload, PartPage, UploadPage, UploadQuery
-from rucket.service.version_listing import VersionPage, VersionQuery
-from rucket.wire.timestamps import format_iso8601
+from rucket.service.s3.listing import ListingQuery, ObjectPage
+from rucket.service.s3.objects import DeletedObject
+from rucket.service.s3.upload_listing import ListedUpload, PartPage, UploadPage, UploadQuery
+from rucket.service.s3.version_listing import VersionPage, VersionQuery
+from rucket.wire.http.timestamps import format_iso8601
 from rucket.wire.xml import writer
 from rucket.wire.xml.escaping import escape
 from rucket.wire.xml.reader import ObjectToDelete
@@ -40,7 +40,7 @@ from rucket.wire.xml.reader import ObjectToDelete
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.service.listing import ListedObject
+    from rucket.service.s3.listing import ListedObject
 
 NOW_MS = 1_369_353_600_000
 NOW = HlcTimestamp.of(NOW_MS).value

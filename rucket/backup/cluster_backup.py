@@ -1,0 +1,357 @@
+"""Backups of all objects of a store, however many nodes it has: `rucket.store.backups` has their
+format. Every node can make one: it has the rows, and reads blobs that it lacks from others.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import posixpath
+import time
+from contextlib import asynccontextmanager, closing, contextmanager, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, NoReturn
+
+from rucket.config.backup import S3_SCHEME
+from rucket.datadir.declared_mounts import refuse_missing_mount
+from rucket.datadir.gc_lock import LOCK, locked_for_backup
+from rucket.disk.os_disk import OsDisk
+from rucket.jobs.throttle import Throttle
+from rucket.model.errors import (
+    BackupTargetError,
+    ConfigurationError,
+    CorruptionError,
+    DeviceError,
+    StorageFullError,
+    UnknownFormatError,
+)
+from rucket.net.http_client import HttpClient
+from rucket.net.http_peer import PooledPeer
+from rucket.ports.index import Table
+from rucket.recovery.report import Area, VerifyReport
+from rucket.runtime.system import SystemClock, SystemRandom
+from rucket.runtime.system_threads import SystemThreads
+from rucket.service.geo.restoring import STREAM, Restore, RestoreSource
+from rucket.state.rows import applied_position, ordered, prefix_end
+from rucket.store.backup_manifest import MANIFEST_NAME
+from rucket.store.backups.blob_pieces import BackedUpBlobs
+from rucket.store.backups.directory_target import DirectoryTarget
+from rucket.store.backups.expiry import expire_backups
+from rucket.store.backups.making import BackupPorts, complete_backups, make_backup
+from rucket.store.backups.manifest import ClusterBackup, name_at, read_backup, time_of
+from rucket.store.backups.row_chunks import read_chunk
+from rucket.store.backups.verifying import damages_of
+from rucket.store.checkpoints.files import read_checkpoint, write_checkpoint
+from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
+from rucket.store.lease_files import LeaseFile
+from rucket.store.rebuilding import put_rows
+from rucket.wire.s3_client.backup_bucket import S3Place
+from rucket.wire.s3_client.backup_target import S3BackupTarget
+from rucket.wire.s3_client.peer import S3Peer
+from rucket.wire.sigv4.signer import SigningCredentials
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Callable, Iterator
+
+    from rucket.config.backup import BackupSettings
+    from rucket.config.settings import Settings
+    from rucket.ports.backup_target import BackupTarget
+    from rucket.ports.tasks import Tasks
+    from rucket.recovery.report import Progress
+    from rucket.service.gateway import Gateway
+    from rucket.service.geo.restoring import RestoreReport
+    from rucket.store.checkpoints.files import CheckpointFile
+
+_SCRATCH: Final = "run/backup"
+_PUBLISH_INTERVAL_S: Final = 1.0
+_ID_LENGTH: Final = 16
+
+
+@dataclass(slots=True)
+class MadeBackup:
+    """The result of a backup.
+
+    Attributes:
+        problems: why blobs are missing from it, by id.
+        expiry_problem: why older backups couldn't be removed.
+        damaged: older backups that cannot be restored because rows are missing.
+    """
+
+    backup: ClusterBackup
+    problems: dict[str, str] = field(default_factory=dict)
+    expired: list[str] = field(default_factory=list)
+    expiry_problem: str = ""
+    damaged: list[str] = field(default_factory=list)
+
+
+def open_target(
+    settings: BackupSettings, place: str, tasks: Tasks, data_dir: Path | None = None
+) -> BackupTarget:
+    """The target of backups; not in the data directory.
+
+    Raises:
+        ConfigurationError: it isn't known how it is reached, or no backups belong there.
+        DataDirectoryError: it is on a disk that isn't mounted.
+    """
+    problem = settings.problem_with(place)
+    if problem:
+        raise ConfigurationError(f"backup.{problem}")
+    if not place.startswith(S3_SCHEME):
+        path = Path(place).absolute()
+        resolved = path.resolve()
+        if data_dir is not None and data_dir.resolve() in (resolved, *resolved.parents):
+            raise ConfigurationError(f"{place} is in the data directory: backups belong elsewhere")
+        if (path / MANIFEST_NAME).exists():
+            raise ConfigurationError(
+                f"{place} has the backup of a single node: choose another directory"
+            )
+        refuse_missing_mount(OsDisk(), "backup.target", str(path), os.path.realpath)
+        return DirectoryTarget(OsDisk(), str(path))
+    clock = SystemClock()
+    bucket, _, prefix = place.removeprefix(S3_SCHEME).partition("/")
+    prefix = prefix.strip("/")
+    credentials = SigningCredentials(
+        settings.access_key, settings.secret_key.get_secret_value(), settings.region
+    )
+    peer = S3Peer(
+        PooledPeer(HttpClient(settings.url, settings.timeout_s, settings.tls(), clock=clock)),
+        credentials,
+        tasks,
+        clock,
+    )
+    where = S3Place(bucket, f"{prefix}/" if prefix else "")
+    return S3BackupTarget(peer, where, SystemThreads(), SystemRandom(), time.sleep)
+
+
+def store_id_of(sealing_key: bytes) -> str:
+    """The id of a store in its backups; all nodes have the same."""
+    return hashlib.sha256(b"rucket backups of " + sealing_key).hexdigest()[:_ID_LENGTH]
+
+
+async def back_up_cluster(
+    settings: Settings,
+    gateway: Gateway,
+    tasks: Tasks,
+    target: BackupTarget,
+    keep: int,
+    *,
+    skip_damaged: bool,
+    trusts_target: bool = True,
+) -> MadeBackup:
+    """Makes a backup of all present objects, and removes old backups.
+
+    Args:
+        tasks: with threads of their own: the target may be slow.
+        skip_damaged: see `make_backup`.
+        trusts_target: see `make_backup`.
+
+    Raises:
+        OperatingError: none could be made; the old ones stay.
+    """
+    run = tasks.run_blocking
+    if gateway.cluster is not None:
+        await gateway.cluster.read_barrier()
+    index_path = settings.storage.directory.index
+    async with _locked(tasks, target), _garbage_held(settings, gateway):
+        with _scratch(settings) as scratch:
+            before = await run(complete_backups, target)
+            # Names are in the order of backups, even where a clock was wrong.
+            newest_ms = max(map(time_of, before), default=0)
+            created_ms = max(gateway.clock.wall_ms(), newest_ms + 1)
+            checkpoint = await run(_dump, index_path, scratch, bool(before))
+            sealing_key = gateway.settings.sealing_key
+            begun = ClusterBackup(
+                name_at(created_ms),
+                created_ms,
+                store_id_of(sealing_key),
+                checkpoint.position,
+                (),
+                "" if settings.auth.sealing_key is not None else sealing_key.hex(),
+            )
+            throttle = Throttle(gateway.clock, SystemThreads(), settings.backup.max_bytes_per_s)
+            backup, problems = await make_backup(
+                BackupPorts(target, tasks, gateway.blobs, throttle.wait_s),
+                begun,
+                lambda: read_checkpoint(OsDisk(), checkpoint.path),
+                skip_damaged=skip_damaged,
+                trusts_target=trusts_target,
+            )
+        expiry = await run(expire_backups, target, keep, [*before, backup.name])
+        return MadeBackup(backup, problems, expiry.removed, expiry.problem, expiry.damaged)
+
+
+def _dump(index_path: str, scratch: str, has_backups: bool) -> CheckpointFile:  # noqa: FBT001
+    """Writes all rows into a directory. A cluster that is to be restored is refused: it mustn't
+    drive out the backups that it needs.
+    """
+    # A connection of its own: this is a thread.
+    with closing(SqliteIndexReader(index_path)) as index, index.snapshot() as snapshot:
+        name = ordered(STREAM)
+        if snapshot.scan(Table.STREAMS, name, prefix_end(name), 1):
+            raise BackupTargetError(
+                "a backup is being restored here: none is made until that is done"
+            )
+        if has_backups and not snapshot.scan(Table.BUCKETS, b"", None, 1):
+            raise BackupTargetError(
+                "this store has no buckets, and the target has backups of it: restore one, or "
+                "choose another target"
+            )
+        return write_checkpoint(OsDisk(), scratch, snapshot)
+
+
+@asynccontextmanager
+async def _locked(tasks: Tasks, target: BackupTarget) -> AsyncIterator[None]:
+    lock = target.lock()
+    await tasks.run_blocking(lock.__enter__)
+    try:
+        yield
+    finally:
+        await tasks.run_blocking(lock.__exit__, None, None, None)
+
+
+@asynccontextmanager
+async def _garbage_held(settings: Settings, gateway: Gateway) -> AsyncIterator[None]:
+    """No node removes a blob meanwhile that rows name from now on: this process says that it reads
+    from here, as gateways do.
+    """
+    name = f"backup-{gateway.random.token_bytes(8).hex()}"
+    lease = LeaseFile(OsDisk(), settings.storage.directory.leases, name)
+    with gateway.index.snapshot() as snapshot:
+        _, floor_hlc = applied_position(snapshot)
+
+    async def publish_often() -> NoReturn:
+        while True:
+            await gateway.tasks.sleep(_PUBLISH_INTERVAL_S)
+            with suppress(StorageFullError, DeviceError):  # the earlier problem is still reported
+                lease.publish(floor_hlc)
+
+    lease.publish(floor_hlc)
+    publishing = gateway.tasks.spawn(publish_often(), "floor of a backup")
+    try:
+        yield
+    finally:
+        publishing.cancel()
+        lease.close()
+
+
+@contextmanager
+def _scratch(settings: Settings) -> Iterator[str]:
+    """A directory for the rows, empty, for one backup or restore at a time."""
+    directory, disk = posixpath.join(str(settings.storage.data_dir), _SCRATCH), OsDisk()
+    disk.make_directory(directory)
+    taken = BackupTargetError("another backup or restore is running on this node: wait for its end")
+    with locked_for_backup(directory, taken):
+        _empty(disk, directory)
+        try:
+            yield directory
+        finally:
+            _empty(disk, directory)
+
+
+def clear_scratch(settings: Settings) -> None:
+    """Removes the remains of a killed backup or restore on this node."""
+    directory = posixpath.join(str(settings.storage.data_dir), _SCRATCH)
+    if Path(directory).is_dir():
+        with suppress(BackupTargetError, DeviceError, StorageFullError), _scratch(settings):
+            pass
+
+
+def _empty(disk: OsDisk, directory: str) -> None:
+    for name in disk.list_directory(directory):
+        if name != LOCK:
+            with suppress(FileNotFoundError):
+                disk.remove(posixpath.join(directory, name))
+
+
+def choose_backup(target: BackupTarget, name: str) -> ClusterBackup:
+    """A backup by its name, or the newest one.
+
+    Raises:
+        ConfigurationError: there is none.
+    """
+    names = complete_backups(target)
+    if not names:
+        raise ConfigurationError("there is no complete backup")
+    if name and name not in names:
+        raise ConfigurationError(f"there is no backup {name}, only {', '.join(names)}")
+    return read_backup(target, name or names[-1])
+
+
+async def restore_cluster(
+    settings: Settings,
+    gateway: Gateway,
+    target: BackupTarget,
+    backup: ClusterBackup,
+    progress: Callable[[str, int, int | None], None],
+) -> RestoreReport:
+    """Brings all that a backup has into the store, which has to be empty.
+
+    Raises:
+        ConfigurationError: it isn't, or lacks a key. Nothing was changed.
+        OperatingError: something can't be read or written now: to be run again.
+    """
+    sealing_key = bytes.fromhex(backup.sealing_key) or gateway.settings.sealing_key
+    if store_id_of(sealing_key) != backup.store:
+        raise ConfigurationError(
+            "secret access keys of the backup are encrypted under another key: set "
+            "auth.sealing_key to that of the store that was backed up"
+        )
+    with (
+        _scratch(settings) as scratch,
+        closing(SqliteIndex(posixpath.join(scratch, "rows.db"), OsDisk())) as index,
+    ):
+        await gateway.tasks.run_blocking(_fill, index, target, backup, progress)
+        source = RestoreSource(
+            f"{backup.store}/{backup.name}", index, BackedUpBlobs(target), sealing_key
+        )
+        restore = Restore(gateway, source, lambda count: progress("versions", count, None))
+        return await restore.run()
+
+
+def _fill(
+    index: SqliteIndex,
+    target: BackupTarget,
+    backup: ClusterBackup,
+    progress: Callable[[str, int, int | None], None],
+) -> None:
+    for done, chunk in enumerate(backup.chunks, start=1):
+        rows = read_chunk(target, chunk)
+        with index.transaction() as transaction:
+            put_rows(transaction, rows)
+        progress("rows", done, len(backup.chunks))
+
+
+def verify_cluster_backup(place: str, target: BackupTarget, progress: Progress) -> VerifyReport:
+    """Verifies all backups of a target, and reports damage.
+
+    Raises:
+        ConfigurationError: there is none.
+    """
+    report = VerifyReport(place)
+    names = complete_backups(target)
+    if not names:
+        raise ConfigurationError(f"{place} has no complete backup")
+    seen: set[str] = set()
+    for name in names:
+        try:
+            backup = read_backup(target, name)
+        except (CorruptionError, UnknownFormatError) as error:
+            report.add(Area.DIRECTORY, f"backup {name}", str(error))
+            continue
+        row_count = sum(chunk.row_count for chunk in backup.chunks)
+        report.figures[f"backup {name}"] = {"record": backup.position, "rows": row_count}
+        if backup.missing_blobs:
+            count = len(backup.missing_blobs)
+            report.notes.append(f"backup {name} was made without {count} blobs that were damaged")
+        for what, why in damages_of(target, backup, progress):
+            if what not in seen:
+                seen.add(what)
+                report.add(Area.BLOBS, f"backup {name}: {what}", why)
+    if report.problems:
+        report.repairs.append(
+            "Backup: delete the damaged files that are named above, then run rucket backup. It "
+            "copies every missing file that the store still has. An older backup that is still "
+            "damaged afterwards cannot be repaired, and expires like any other backup."
+        )
+    return report

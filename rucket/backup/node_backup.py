@@ -1,0 +1,429 @@
+"""Backups: a directory that holds all of a node at one position of its log.
+
+::
+
+    manifest.json               written last; lists the files of the backup
+    checkpoints/POSITION.ckpt   the rows
+    blobs/                      the blobs that the rows name, a file each, verified while copied
+    devices.json                the node's devices
+    files/                      rucket.json and keys/
+    LOCK                        locked while a backup is made into it
+
+A blob never changes, so that a second backup into the directory copies only those that are new;
+blobs that are no longer named go when the new manifest is in place. An interrupted backup leaves
+the one that was there before.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from contextlib import closing, suppress
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final
+
+from rucket.backup.node_files import (
+    DEVICES,
+    FILES,
+    list_small_files,
+    read_backup_file,
+    read_devices,
+    read_node_files,
+    settle_small_files,
+    write_devices,
+    write_small_files,
+)
+from rucket.cluster.placement import has_only_share
+from rucket.datadir.data_directory import DataDirectory
+from rucket.datadir.gc_lock import LOCK, GarbageGate, locked_for_backup
+from rucket.devices.node_devices import open_node_devices
+from rucket.disk.os_disk import OsDisk
+from rucket.model.errors import (
+    BackupTargetError,
+    ConfigurationError,
+    CorruptionError,
+    DeviceError,
+    DeviceUnavailableError,
+    UnknownFormatError,
+)
+from rucket.model.names import BlobId
+from rucket.model.records import NodeState
+from rucket.ports.index import Table
+from rucket.runtime.system import SystemClock, SystemRandom
+from rucket.state.rows import agreed_placement, cluster_nodes
+from rucket.store.backup_manifest import (
+    MANIFEST_NAME,
+    BackupManifest,
+    read_manifest,
+    write_manifest,
+)
+from rucket.store.backups.directory_target import DirectoryTarget
+from rucket.store.backups.removal import References, remove_from_target
+from rucket.store.blobs.file_blobs import FileBlobs, FileBlobWriter
+from rucket.store.checkpoints.files import read_checkpoint, write_checkpoint
+from rucket.store.index.sqlite_index import SqliteIndexReader
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Mapping
+    from pathlib import Path
+
+    from rucket.ports.blobs import BlobReader, Blobs
+    from rucket.ports.disk import Disk
+    from rucket.ports.index import IndexReader, Snapshot
+    from rucket.recovery.report import Progress
+    from rucket.store.checkpoints.files import CheckpointFile
+
+CHECKPOINTS: Final = "checkpoints"
+BLOBS: Final = "blobs"
+_OURS: Final = frozenset(
+    {MANIFEST_NAME, CHECKPOINTS, BLOBS, FILES, DEVICES, LOCK}
+    | {name + ".new" for name in (MANIFEST_NAME, DEVICES)}
+)
+_PIECE_SIZE_BYTES: Final = 1024 * 1024
+_IDS_PER_LIST: Final = 1000
+
+
+@dataclass(slots=True)
+class BackupReport:
+    """The result of a backup.
+
+    Attributes:
+        copied_count: how many blobs were copied; the others were there.
+        forgotten_count: how many were lost with devices that were taken off the books.
+        problems: blobs that couldn't be read, each with why.
+    """
+
+    manifest: BackupManifest
+    copied_count: int = 0
+    forgotten_count: int = 0
+    problems: list[str] = field(default_factory=list)
+
+
+def blobs_of_backup(disk: Disk, directory: str) -> FileBlobs:
+    """The blobs in a backup."""
+    return FileBlobs(disk, posixpath.join(directory, BLOBS), 0, SystemRandom())
+
+
+def named_blobs(disk: Disk, checkpoint_path: str) -> Iterator[BlobId]:
+    """The blobs that the rows of a checkpoint name, in order."""
+    for rows in read_checkpoint(disk, checkpoint_path):
+        for table, key, _, _ in rows:
+            if table is Table.BLOB_REFERENCES:
+                yield BlobId(key)
+
+
+def copy_blob(reader: BlobReader, disk: Disk, target: FileBlobs, blob_id: BlobId) -> int:
+    """Copies a blob under its own id, every byte verified as it is read. Durable on return.
+
+    Returns:
+        Its size.
+
+    Raises:
+        CorruptionError: it isn't what was written, or can't be read.
+        StorageFullError, DeviceError: the copy can't be written.
+    """
+    path = target.path(blob_id)
+    disk.make_directory(posixpath.dirname(path))
+    with suppress(FileNotFoundError):
+        disk.remove(path)  # an incomplete copy
+    writer = FileBlobWriter(disk, path, blob_id, reader.size_bytes)
+    try:
+        for offset in range(0, reader.size_bytes, _PIECE_SIZE_BYTES):
+            size_bytes = min(_PIECE_SIZE_BYTES, reader.size_bytes - offset)
+            try:
+                piece = reader.read(offset, size_bytes)
+            except DeviceError as error:
+                raise CorruptionError(f"blob {blob_id.hex()}", str(error)) from error
+            writer.write(piece)
+        writer.finish()
+    finally:
+        writer.abort()
+    return reader.size_bytes
+
+
+def back_up(
+    data_dir: Path, target: Path, progress: Progress, *, skip_damaged: bool = False
+) -> BackupReport:
+    """Makes a backup of a node, whether its server runs or not, into a directory that is empty or
+    has an earlier backup of the same node.
+
+    Raises:
+        ConfigurationError: it is no data directory, or the target can't be one of its backups.
+        CorruptionError: rows, or blobs that they name, can't be read (blobs: unless
+            `skip_damaged`). The backup that was there before still is.
+        StorageFullError, DeviceError: the target doesn't let us. Likewise.
+    """
+    disk = OsDisk()
+    source = DataDirectory(str(data_dir), disk)
+    try:
+        node_id = source.read_identity().node_id
+    except FileNotFoundError as error:
+        raise ConfigurationError(f"{data_dir} is no data directory of Rucket") from error
+    directory = str(target.absolute())
+    _refuse_foreign(target, data_dir)
+    disk.make_directory(directory)
+    _refuse_other_node(disk, directory, node_id)
+    taken = ConfigurationError(f"another backup is being made into {directory}")
+    with locked_for_backup(directory, taken), GarbageGate(source.garbage_gate).closed():
+        created_ms = SystemClock().wall_ms()
+        # Before the rows: a rotation that ends meanwhile takes the old key off its list, but rows
+        # of this backup are under it still.
+        files = read_node_files(disk, str(data_dir))
+        registry = read_devices(disk, str(data_dir))
+        devices = open_node_devices(source)
+        with closing(SqliteIndexReader(source.index)) as index:
+            backed_up = BackupSource(
+                node_id, created_ms, files, registry, index, devices.blobs, devices.is_forgotten
+            )
+            return write_backup(disk, directory, backed_up, progress, skip_damaged=skip_damaged)
+
+
+@dataclass(frozen=True, slots=True)
+class BackupSource:
+    """The parts of a backup.
+
+    Attributes:
+        created_ms: now, milliseconds since the Unix epoch.
+        files: the small files, by their paths below the data directory.
+        devices: the registry of devices, if there is one.
+        index: gives the rows; blobs: the blobs that rows name.
+        is_forgotten: whether a blob that isn't there was lost with a device that was taken off the
+            books: then it is left out, and nothing is wrong.
+    """
+
+    node_id: str
+    created_ms: int
+    files: Mapping[str, bytes]
+    devices: bytes | None
+    index: IndexReader
+    blobs: Blobs
+    is_forgotten: Callable[[BlobId], bool] = lambda _: False
+
+
+def write_backup(
+    disk: Disk, directory: str, source: BackupSource, progress: Progress, *, skip_damaged: bool
+) -> BackupReport:
+    """Makes a backup into a directory that is there; raises as `back_up`.
+
+    Until the new manifest is in place, no file of the old one is changed, and all files of the new
+    one are durable before, also the ones of an interrupted backup.
+    """
+    settled = _settled_blobs(disk, directory)
+    with source.index.snapshot() as snapshot:
+        _refuse_share(snapshot)
+        checkpoint = write_checkpoint(disk, posixpath.join(directory, CHECKPOINTS), snapshot)
+    copying = _Copying(disk, source, blobs_of_backup(disk, directory), settled, progress)
+    copying.copy_all(checkpoint)
+    if copying.problems and not skip_damaged:
+        raise CorruptionError(
+            f"{len(copying.problems)} of the blobs that objects need",
+            f"no backup was made; --skip-damaged leaves them out. {copying.problems[0]}",
+        )
+    if source.devices is not None:
+        write_devices(disk, directory, source.devices)
+    manifest = BackupManifest(
+        source.node_id,
+        source.created_ms,
+        checkpoint.position,
+        posixpath.basename(checkpoint.path),
+        copying.count,
+        copying.size_bytes,
+        write_small_files(disk, directory, source.files),
+        copying.missing,
+    )
+    retained = _confirm(disk, directory, manifest)
+    write_manifest(disk, directory, manifest)
+    _confirm_manifest(disk, directory, manifest)
+    settle_small_files(disk, directory, source.files)
+    _remove_replaced(disk, directory, manifest, retained)
+    forgotten_count = len(copying.missing) - len(copying.problems)
+    return BackupReport(manifest, copying.copied_count, forgotten_count, copying.problems)
+
+
+def _settled_blobs(disk: Disk, directory: str) -> Iterator[BlobId]:
+    """Blobs that the previous backup names, in order; they are durable. Others may come from an
+    interrupted backup.
+    """
+    try:
+        manifest = read_manifest(disk, directory)
+    except (FileNotFoundError, CorruptionError, UnknownFormatError):
+        return
+    missing = set(manifest.missing_blobs)
+    path = posixpath.join(directory, CHECKPOINTS, posixpath.basename(manifest.checkpoint))
+    with suppress(FileNotFoundError, CorruptionError, UnknownFormatError):
+        yield from (each for each in named_blobs(disk, path) if each.hex() not in missing)
+
+
+@dataclass(slots=True)
+class _Copying:
+    """Copies the blobs that a checkpoint names, where they aren't there yet."""
+
+    disk: Disk
+    source: BackupSource
+    target: FileBlobs
+    settled: Iterator[BlobId]
+    progress: Progress
+    next_settled: BlobId | None = None
+    count: int = 0
+    copied_count: int = 0
+    size_bytes: int = 0
+    missing: list[str] = field(default_factory=list)
+    problems: list[str] = field(default_factory=list)
+
+    def copy_all(self, checkpoint: CheckpointFile) -> None:
+        self.next_settled = next(self.settled, None)
+        for blob_id in named_blobs(self.disk, checkpoint.path):
+            size_bytes = self._size_there(blob_id)
+            if size_bytes is None:
+                size_bytes = self._copy(blob_id)
+            if size_bytes is not None:
+                self.count += 1
+                self.size_bytes += size_bytes
+            self.progress("blobs", self.count, None)
+
+    def _size_there(self, blob_id: BlobId) -> int | None:
+        """The size of a blob that an earlier backup has copied; it is durable on return."""
+        try:
+            reader = self.target.open(blob_id)
+        except (FileNotFoundError, CorruptionError):
+            return None
+        try:
+            size_bytes = reader.size_bytes
+        finally:
+            reader.close()
+        while self.next_settled is not None and self.next_settled < blob_id:
+            self.next_settled = next(self.settled, None)
+        if blob_id != self.next_settled:
+            self._settle(self.target.path(blob_id))
+        return size_bytes
+
+    def _settle(self, path: str) -> None:
+        """Syncs files that an interrupted backup may have left unsynced."""
+        with closing(self.disk.open(path)) as file:
+            file.sync_data()
+        self.disk.sync_directory(posixpath.dirname(path))
+
+    def _copy(self, blob_id: BlobId) -> int | None:
+        try:
+            reader = self.source.blobs.open(blob_id)
+        except (FileNotFoundError, DeviceUnavailableError) as error:
+            if self.source.is_forgotten(blob_id):
+                self.missing.append(blob_id.hex())
+            else:
+                is_lost = isinstance(error, DeviceUnavailableError)
+                self._miss(blob_id, str(error) if is_lost else "it is missing")
+            return None
+        except (CorruptionError, DeviceError) as error:
+            self._miss(blob_id, str(error))
+            return None
+        try:
+            size_bytes = copy_blob(reader, self.disk, self.target, blob_id)
+        except CorruptionError as error:
+            self._miss(blob_id, str(error))
+            return None
+        finally:
+            reader.close()
+        self.copied_count += 1
+        return size_bytes
+
+    def _miss(self, blob_id: BlobId, why: str) -> None:
+        self.missing.append(blob_id.hex())
+        self.problems.append(f"blob {blob_id.hex()}: {why}")
+
+
+def _refuse_foreign(target: Path, data_dir: Path) -> None:
+    if target.resolve() == data_dir.resolve() or data_dir.resolve() in target.resolve().parents:
+        raise ConfigurationError(f"{target} is in the data directory: a backup belongs elsewhere")
+    if target.exists():
+        try:
+            foreign = {path.name for path in target.iterdir()} - _OURS
+        except NotADirectoryError as error:
+            raise ConfigurationError(f"{target} is no directory") from error
+        if foreign:
+            raise ConfigurationError(
+                f"{target} has {min(foreign)}, which is no part of a backup: choose a directory "
+                "that is empty or has an earlier backup"
+            )
+
+
+def _refuse_other_node(disk: Disk, directory: str, node_id: str) -> None:
+    try:
+        earlier = read_manifest(disk, directory)
+    except FileNotFoundError:
+        return
+    if earlier.node_id != node_id:
+        raise ConfigurationError(
+            f"{directory} has a backup of another node ({earlier.node_id}): choose another one"
+        )
+
+
+def _refuse_share(snapshot: Snapshot) -> None:
+    """A node of a large cluster has only some of the blobs that rows name."""
+    nodes = [node for node in cluster_nodes(snapshot) if node.state is not NodeState.GONE]
+    if has_only_share(len(nodes), agreed_placement(snapshot).choice):
+        raise ConfigurationError(
+            f"this node has only its share of a cluster of {len(nodes)} nodes: back up the whole "
+            "cluster, with its settings (-c) and into an empty directory"
+        )
+
+
+def _confirm(disk: Disk, directory: str, manifest: BackupManifest) -> References:
+    """Confirms that every file that a manifest references exists, and returns those files."""
+    checkpoint = posixpath.join(CHECKPOINTS, manifest.checkpoint)
+    references = References({checkpoint, *(f"{FILES}/{name}" for name in manifest.files)})
+    blobs, missing = blobs_of_backup(disk, directory), set(manifest.missing_blobs)
+    try:
+        for name, check in manifest.files.items():
+            read_backup_file(disk, directory, name, check)
+        for blob_id in named_blobs(disk, posixpath.join(directory, checkpoint)):
+            references.blobs.add(blob_id)
+            if blob_id.hex() not in missing:
+                blobs.open(blob_id).close()
+    except (FileNotFoundError, CorruptionError) as error:
+        raise _lost(directory, str(error)) from error
+    return references
+
+
+def _confirm_manifest(disk: Disk, directory: str, manifest: BackupManifest) -> None:
+    try:
+        found = read_manifest(disk, directory)
+    except (FileNotFoundError, CorruptionError) as error:
+        raise _lost(directory, str(error)) from error
+    if found != manifest:
+        raise _lost(directory, MANIFEST_NAME)
+
+
+def _lost(directory: str, what: str) -> BackupTargetError:
+    return BackupTargetError(
+        f"the backup failed: a file that was stored in {directory} is now missing or damaged "
+        f"({what}). Check the disk and any program that deletes files there, then run the backup "
+        "again."
+    )
+
+
+def _remove_replaced(
+    disk: Disk, directory: str, manifest: BackupManifest, retained: References
+) -> None:
+    """Removes the files of the backups that this manifest has replaced.
+
+    The directory holds a single backup, so every other checkpoint, blob and small file is retired.
+    """
+    target = DirectoryTarget(disk, directory)
+
+    def remove(name: str, retired: References) -> None:
+        if name not in retained:
+            remove_from_target(target, name, retained=retained, retired=retired)
+
+    checkpoints = disk.list_directory(posixpath.join(directory, CHECKPOINTS))
+    names = [posixpath.join(CHECKPOINTS, name) for name in checkpoints]
+    for name in (*list_small_files(disk, directory, manifest.files), *names):
+        remove(name, References({name}))
+    blobs = blobs_of_backup(disk, directory)
+    after: BlobId | None = None
+    with suppress(FileNotFoundError):
+        while found := blobs.list_ids(after, _IDS_PER_LIST):
+            retired = References()
+            for blob_id, _ in found:
+                if blob_id not in retained.blobs:
+                    retired.blobs.add(blob_id)
+                    remove(posixpath.relpath(blobs.path(blob_id), directory), retired)
+            after = found[-1][0]

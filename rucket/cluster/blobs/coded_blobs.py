@@ -1,0 +1,331 @@
+"""Large blobs in fragments, one on each of as many nodes (`rucket.cluster.erasure`).
+
+::
+
+    write   stripe after stripe: encoded here, a piece to each node, this one included
+            └─ answered once one node more than are needed to read has its fragment durably
+    read    the stripe that is wanted: a piece from each of as many as are needed, all at once
+            └─ one fails, or is slow ──> another one is asked, and left alone for this blob
+
+A fragment is a blob to the node that has it, under the id of the whole.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from typing_extensions import override
+
+from rucket import removal
+from rucket.cluster.blobs.replica_readers import UNREADABLE
+from rucket.cluster.blobs.write_quorum import WriteQuorum
+from rucket.cluster.erasure import HEADER_SIZE_BYTES, STRIPE_SIZE_BYTES, Coder
+from rucket.model.errors import (
+    CorruptionError,
+    DeviceError,
+    DeviceUnavailableError,
+    WriteQuorumError,
+)
+from rucket.ports.blobs import BlobWriter
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+    from rucket.cluster.members import Members
+    from rucket.model.names import BlobId
+    from rucket.ports.blobs import BlobReader, Blobs
+    from rucket.ports.copies import CopyStore, CopyUpload, Member, PendingRead
+    from rucket.ports.disk import Buffer
+    from rucket.ports.threads import Threads
+
+SLOW_S: Final = 0.25
+"""A node that takes longer for a piece gets company."""
+
+
+class FragmentWriters(BlobWriter):
+    """Writes a blob in fragments. Call `start` first.
+
+    Args:
+        size_bytes: of the blob, exactly.
+        own: the blobs of this node alone.
+    """
+
+    def __init__(
+        self, blob_id: BlobId, size_bytes: int, coder: Coder, own: CopyStore, threads: Threads
+    ) -> None:
+        self._id = blob_id
+        self._size_bytes = size_bytes
+        self._coder = coder
+        self._own = own
+        self._threads = threads
+        self._buffer = bytearray()
+        self._own_number = -1
+        self._own_writer: BlobWriter | None = None
+        self._uploads: dict[int, CopyUpload] = {}
+        self._needed_count = 0
+        self._quorum = WriteQuorum(threads, [blob_id], 0, 0)
+        self._is_finished = False
+
+    def start(self, members: Members, holders: Sequence[str], needed_count: int) -> FragmentWriters:
+        """Begins to write, with the fragment of each number at one of `holders`.
+
+        Raises:
+            StorageFullError, DeviceError: the own one can't be written.
+        """
+        size_bytes = self._coder.fragment_size_bytes(self._size_bytes)
+        self._needed_count = needed_count
+        if members.own in holders:
+            self._own_number = holders.index(members.own)
+            self._own_writer = self._own.take_copy(self._id, size_bytes)
+            needed_count -= 1
+        others = {number: members.of([name]) for number, name in enumerate(holders)}
+        there = {number: found[0] for number, found in others.items() if found}
+        self._quorum = WriteQuorum(self._threads, [self._id], len(there), needed_count)
+        self._uploads = {
+            number: member.send(self._id, size_bytes, self._quorum.told_by(member))
+            for number, member in there.items()
+        }
+        return self
+
+    @property
+    @override
+    def blob_id(self) -> BlobId:
+        return self._id
+
+    @override
+    def reserve(self) -> BlobId:
+        return self._id
+
+    @override
+    def write(self, data: Buffer) -> None:
+        self._buffer += data
+        while len(self._buffer) >= STRIPE_SIZE_BYTES:
+            stripe = bytes(memoryview(self._buffer)[:STRIPE_SIZE_BYTES])
+            del self._buffer[:STRIPE_SIZE_BYTES]
+            self._write_stripe(stripe)
+
+    def _write_stripe(self, stripe: bytes) -> None:
+        pieces = self._coder.encode(stripe)
+        for number, upload in self._uploads.items():
+            upload.write(pieces[number])
+        if self._own_writer is not None:
+            self._own_writer.write(pieces[self._own_number])
+        if self._quorum.is_hopeless:
+            raise WriteQuorumError(self._needed_count, self._coder.profile.fragment_count)
+
+    @override
+    def finish(self) -> BlobId:
+        if self._buffer:
+            self._write_stripe(bytes(self._buffer))
+            self._buffer.clear()
+        for upload in self._uploads.values():
+            upload.finish()
+        if self._own_writer is not None:
+            self._own_writer.finish()
+        if not self._quorum.wait():
+            self._quorum.give_up()
+            removal.remove_unpublished(self._own, [self._id])
+            raise WriteQuorumError(self._needed_count, self._coder.profile.fragment_count)
+        self._is_finished = True
+        return self._id
+
+    @override
+    def abort(self) -> None:
+        if self._is_finished:
+            return
+        for upload in self._uploads.values():
+            upload.abort()
+        self._quorum.give_up()
+        if self._own_writer is not None:
+            self._own_writer.abort()
+
+
+class _Asked(NamedTuple):
+    """A node that was asked for a piece; None where it has come already."""
+
+    member: Member
+    reading: PendingRead
+
+
+class Fragments:
+    """The fragments of a blob, wherever they are. All calls block.
+
+    Args:
+        own: the fragment that this node has; None if it has none.
+        others: the nodes that may have others, the likeliest first.
+    """
+
+    def __init__(
+        self,
+        blob_id: BlobId,
+        coder: Coder,
+        own: BlobReader | None,
+        fragment_size_bytes: int,
+        others: Iterable[Member],
+    ) -> None:
+        self._blob_id = blob_id
+        self._coder = coder
+        self._own = own
+        self._others = list(others)
+        self._last_offset, self._last_size_bytes = coder.last_piece(fragment_size_bytes)
+        self.piece_size_bytes = coder.piece_size_bytes(STRIPE_SIZE_BYTES)
+        self.stripe_count = self._last_offset // self.piece_size_bytes + 1
+
+    def pieces(self, stripe: int) -> list[bytes]:
+        """As many pieces of a stripe as are needed to read it, with different numbers.
+
+        Raises:
+            DeviceUnavailableError: there are too few, and a node doesn't answer.
+            CorruptionError: there are too few.
+        """
+        offset = stripe * self.piece_size_bytes
+        is_last = offset == self._last_offset
+        size_bytes = self._last_size_bytes if is_last else self.piece_size_bytes
+        found: dict[int, bytes] = {}
+        if self._own is not None:
+            try:
+                self._take(self._own.read(offset, size_bytes), found)
+            except UNREADABLE:
+                self._own = None
+        needed_count = self._coder.profile.data_count
+        left, asked, slow_count = list(self._others), list[_Asked](), 0
+        silent: list[str] = []
+        while len(found) < needed_count:
+            while left and len(asked) < needed_count - len(found) + slow_count:
+                member = left.pop(0)
+                asked.append(_Asked(member, member.read_soon(self._blob_id, offset, size_bytes)))
+            if not asked:
+                raise self._too_few(len(found), silent)
+            one = asked.pop(0)
+            try:
+                piece = one.reading.wait(SLOW_S)
+                if piece is None:
+                    slow_count += 1
+                    asked.append(one)
+                    self._ask_last(one.member)
+                else:
+                    self._take(piece, found)
+            except UNREADABLE as error:
+                if isinstance(error, DeviceError):
+                    silent.append(one.member.name)
+                self._ask_last(one.member)
+        return list(found.values())
+
+    def _take(self, piece: bytes, found: dict[int, bytes]) -> None:
+        found[self._coder.look_at(piece).number] = piece
+
+    def _ask_last(self, member: Member) -> None:
+        self._others.remove(member)
+        self._others.append(member)
+
+    def _too_few(self, found_count: int, silent: Sequence[str]) -> Exception:
+        needed = (
+            f"{found_count} of {self._coder.profile.data_count} readable fragments that it needs"
+        )
+        if silent:
+            return DeviceUnavailableError(
+                f"blob {self._blob_id.hex()} has only {needed}; {', '.join(silent)}, which may "
+                "have others, can't be reached"
+            )
+        return CorruptionError(f"blob {self._blob_id.hex()}", f"only {needed} are there")
+
+    def close(self) -> None:
+        """Closes the own one."""
+        if self._own is not None:
+            self._own.close()
+
+
+def find_fragments(
+    blob_id: BlobId, coder: Coder, own: Blobs, others: Sequence[Member]
+) -> tuple[Fragments, int]:
+    """The fragments of a blob, and how large the blob is. Blocks.
+
+    Raises:
+        DeviceUnavailableError: no answering node has any, and another doesn't answer.
+        FileNotFoundError, CorruptionError: no node has any.
+    """
+    try:
+        reader = own.open(blob_id)
+        try:
+            offset, _ = coder.last_piece(reader.size_bytes)
+            header = reader.read(offset, HEADER_SIZE_BYTES)
+            size_bytes = coder.blob_size_bytes(reader.size_bytes, header)
+        except BaseException:
+            reader.close()
+            raise
+    except UNREADABLE as error:
+        return _find_elsewhere(blob_id, coder, others, error)
+    return Fragments(blob_id, coder, reader, reader.size_bytes, others), size_bytes
+
+
+def _find_elsewhere(
+    blob_id: BlobId, coder: Coder, others: Sequence[Member], trouble: Exception
+) -> tuple[Fragments, int]:
+    silent: list[str] = []
+    for member in others:
+        try:
+            fragment_size_bytes = member.sizes([blob_id])[0]
+            if fragment_size_bytes is None:
+                continue
+            offset, _ = coder.last_piece(fragment_size_bytes)
+            header = member.read(blob_id, offset, HEADER_SIZE_BYTES)
+            size_bytes = coder.blob_size_bytes(fragment_size_bytes, header)
+        except (CorruptionError, FileNotFoundError):
+            continue
+        except DeviceError:
+            silent.append(member.name)
+            continue
+        return Fragments(blob_id, coder, None, fragment_size_bytes, others), size_bytes
+    if silent:
+        raise DeviceUnavailableError(
+            f"no fragment of blob {blob_id.hex()} can be found; {', '.join(silent)}, which may "
+            "have one, can't be reached"
+        ) from trouble
+    raise trouble
+
+
+def open_coded(blob_id: BlobId, coder: Coder, own: Blobs, others: Sequence[Member]) -> BlobReader:
+    """Opens a blob that is in fragments. Blocks, and raises as `find_fragments`."""
+    return _CodedReader(coder, *find_fragments(blob_id, coder, own, others))
+
+
+class _CodedReader:
+    """A `BlobReader` that puts together the stripes that are wanted, and keeps the last one."""
+
+    __slots__ = ("_coder", "_fragments", "_stripe", "_stripe_number", "size_bytes")
+
+    def __init__(self, coder: Coder, fragments: Fragments, size_bytes: int) -> None:
+        self._coder = coder
+        self._fragments = fragments
+        self.size_bytes = size_bytes
+        self._stripe = b""
+        self._stripe_number = -1
+
+    def read(self, offset: int, size_bytes: int) -> bytes:
+        """See `BlobReader.read`."""
+        end = offset + size_bytes
+        if end > self.size_bytes:
+            detail = f"{end} bytes wanted, {self.size_bytes} there"
+            raise CorruptionError("a blob in fragments", detail)
+        parts = []
+        while offset < end:
+            number, start = divmod(offset, STRIPE_SIZE_BYTES)
+            if number != self._stripe_number:
+                self._stripe = self._coder.decode(self._fragments.pieces(number))
+                self._stripe_number = number
+            part = self._stripe[start : start + end - offset]
+            parts.append(part)
+            offset += len(part)
+        return parts[0] if len(parts) == 1 else b"".join(parts)
+
+    def read_cached(self, offset: int, size_bytes: int) -> Buffer | None:
+        """See `BlobReader.read_cached`."""
+        number, start = divmod(offset, STRIPE_SIZE_BYTES)
+        if number != self._stripe_number or start + size_bytes > len(self._stripe):
+            return None
+        return memoryview(self._stripe)[start : start + size_bytes]
+
+    def close(self) -> None:
+        """See `BlobReader.close`."""
+        self._stripe, self._stripe_number = b"", -1
+        self._fragments.close()

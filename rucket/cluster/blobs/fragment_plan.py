@@ -1,0 +1,53 @@
+"""Decides which holder keeps its fragment, and which fragment each other holder builds. Pure.
+
+Placement names the holders of an erasure-coded blob, but a holder may have any fragment number. A
+placement change therefore never makes two nodes exchange fragments: a holder keeps the fragment
+that it has, and only a new holder builds one.
+
+Every node computes the plan from its own census. A node that finishes its fragment does not change
+the numbers of the other nodes, so nodes can repair the same blob at different times.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rucket.cluster.blobs.census import Census
+
+
+def fragment_keepers(holders: Sequence[str], census: Census) -> dict[int, str]:
+    """For each fragment number on the holders, the holder that keeps it.
+
+    If several holders have the same number, the holder at that position keeps it, or else the
+    holder with the lowest name. The order is strict, so two nodes never yield to each other.
+    """
+    keepers: dict[int, str] = {}
+    for name in sorted(census.numbers.keys() & set(holders)):
+        number = census.numbers[name]
+        if number not in keepers or holders[number] == name:
+            keepers[number] = name
+    return keepers
+
+
+def fragments_to_build(holders: Sequence[str], census: Census) -> dict[str, int]:
+    """The number to build for each holder that has no fragment, or only a duplicate.
+
+    An unreachable holder is planned like a holder without a fragment. That reserves the number of
+    its position, which is the number that it most likely has.
+    """
+    keepers = fragment_keepers(holders, census)
+    builders = [name for name in holders if name and name not in keepers.values()]
+    held = set(census.numbers.values())
+    # Numbers that no node has come first, because only they add redundancy.
+    free = sorted(
+        (number for number in range(len(holders)) if number not in keepers),
+        key=lambda number: (number in held, holders[number] not in builders, number),
+    )[: len(builders)]
+    plan = {holders[number]: number for number in free if holders[number] in builders}
+    other_numbers = [number for number in free if number not in plan.values()]
+    other_builders = [name for name in builders if name not in plan]
+    other_builders.sort(key=lambda name: name in census.unreachable)
+    return plan | dict(zip(other_builders, other_numbers, strict=True))

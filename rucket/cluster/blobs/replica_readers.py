@@ -1,0 +1,160 @@
+"""Reading a blob from a whole replica: here, or on another node."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from rucket.model.copy_messages import READ_SIZE_BYTES_MAX
+from rucket.model.errors import CorruptionError, DeviceError, DeviceUnavailableError
+from rucket.store.blobs.blob_ids import coding_of
+
+if TYPE_CHECKING:
+    from rucket.model.names import BlobId
+    from rucket.ports.blobs import BlobReader, BlobSource
+    from rucket.ports.copies import Member
+    from rucket.ports.disk import Buffer
+
+UNREADABLE: Final = (CorruptionError, DeviceError, FileNotFoundError)
+"""The failures of a replica for which another one stands in."""
+
+
+def open_copy(others: list[Member], blob_id: BlobId, trouble: Exception) -> BlobReader:
+    """Opens the copy of the first of `others` that has one, and takes those asked off the list.
+
+    Args:
+        others: the nodes that may be asked.
+        trouble: why the copy that was asked for before can't be read.
+
+    Raises:
+        DeviceUnavailableError: no answering node has one, and another doesn't answer.
+        FileNotFoundError, CorruptionError, DeviceError: `trouble`, where all have answered.
+    """
+    silent: list[str] = []
+    while others:
+        member = others.pop(0)
+        try:
+            size_bytes = member.sizes([blob_id])[0]
+        except DeviceError:
+            silent.append(member.name)
+            continue
+        if size_bytes is not None:
+            return _RemoteReader(member, blob_id, size_bytes)
+    if silent:
+        raise DeviceUnavailableError(
+            f"blob {blob_id.hex()} can't be read here ({trouble}), and {', '.join(silent)}, which "
+            "may have it, can't be reached"
+        ) from trouble
+    raise trouble
+
+
+class ReplicatedReader:
+    """A `BlobReader` that goes on with another replica where one can't be read any more."""
+
+    __slots__ = ("_blob_id", "_others", "_reader", "size_bytes")
+
+    def __init__(self, blob_id: BlobId, reader: BlobReader, others: list[Member]) -> None:
+        self._blob_id = blob_id
+        self._reader = reader
+        self._others = others
+        self.size_bytes = reader.size_bytes
+
+    def read(self, offset: int, size_bytes: int) -> bytes:
+        """See `BlobReader.read`."""
+        while True:
+            try:
+                return self._reader.read(offset, size_bytes)
+            except UNREADABLE as error:
+                copy = open_copy(self._others, self._blob_id, error)
+            self._reader.close()
+            self._reader = copy
+
+    def read_cached(self, offset: int, size_bytes: int) -> Buffer | None:
+        """See `BlobReader.read_cached`."""
+        try:
+            return self._reader.read_cached(offset, size_bytes)
+        except (CorruptionError, DeviceError):
+            return None  # `read` finds a copy, or says so
+
+    def close(self) -> None:
+        """See `BlobReader.close`."""
+        self._reader.close()
+
+
+class _RemoteReader:
+    """A `BlobReader` of another node's copy. A reader that goes on where the last read ended gets
+    more at once than was asked for, and has it at hand.
+    """
+
+    __slots__ = ("_ahead", "_ahead_offset", "_blob_id", "_member", "_next_offset", "size_bytes")
+
+    def __init__(self, member: Member, blob_id: BlobId, size_bytes: int) -> None:
+        self._member = member
+        self._blob_id = blob_id
+        self.size_bytes = size_bytes
+        self._ahead = b""
+        self._ahead_offset = 0
+        self._next_offset = -1
+
+    def read(self, offset: int, size_bytes: int) -> bytes:
+        """See `BlobReader.read`."""
+        if offset + size_bytes > self.size_bytes:
+            detail = f"{offset + size_bytes} bytes wanted, {self.size_bytes} there"
+            raise CorruptionError(f"blob {self._blob_id.hex()}", detail)
+        pieces = []
+        end = offset + size_bytes
+        while offset < end:
+            piece = self._at_hand(offset, end) or self._fetch(offset, end)
+            pieces.append(piece)
+            offset += len(piece)
+        self._next_offset = end
+        return bytes(pieces[0]) if len(pieces) == 1 else b"".join(pieces)
+
+    def _at_hand(self, offset: int, end: int) -> memoryview:
+        start = offset - self._ahead_offset
+        if start < 0:
+            return memoryview(b"")
+        return memoryview(self._ahead)[start : end - self._ahead_offset]
+
+    def _fetch(self, offset: int, end: int) -> memoryview:
+        size_bytes = min(end - offset, READ_SIZE_BYTES_MAX)
+        if offset == self._next_offset:
+            size_bytes = min(self.size_bytes - offset, READ_SIZE_BYTES_MAX)
+        self._ahead = self._member.read(self._blob_id, offset, size_bytes)
+        self._ahead_offset = offset
+        return self._at_hand(offset, end)
+
+    def read_cached(self, offset: int, size_bytes: int) -> Buffer | None:
+        """See `BlobReader.read_cached`."""
+        piece = self._at_hand(offset, offset + size_bytes)
+        if len(piece) < size_bytes:
+            return None
+        self._next_offset = offset + size_bytes
+        return piece
+
+    def close(self) -> None:
+        """See `BlobReader.close`."""
+        self._ahead = b""
+
+
+class LocalBlobs:
+    """The blobs of this node alone, as the scrubber reads them. One that isn't here is unavailable,
+    as one on a lost device is: it has replicas elsewhere, and `rucket.cluster.blobs.replica_repair`
+    finds and fetches what is missing. A node that is being filled lacks nearly everything, and
+    nothing is wrong with it.
+
+    Args:
+        is_whole: whether blobs have to be as large as their objects: a fragment isn't.
+    """
+
+    def __init__(self, own: BlobSource, *, is_whole: bool) -> None:
+        self._own = own
+        self._is_whole = is_whole
+
+    def open(self, blob_id: BlobId) -> BlobReader:
+        """See `BlobSource.open`."""
+        if self._is_whole and coding_of(blob_id) is not None:
+            raise DeviceUnavailableError(f"blob {blob_id.hex()} is in fragments")
+        try:
+            return self._own.open(blob_id)
+        except FileNotFoundError as error:
+            raise DeviceUnavailableError(f"blob {blob_id.hex()} isn't here") from error

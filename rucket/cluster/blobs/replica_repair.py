@@ -1,0 +1,526 @@
+"""Replica repair: a node fetches the replicas and builds the fragments that it lacks.
+
+::
+
+    log tail: new blobs that have not arrived after some seconds ──┐
+    comparison: referenced blobs that are not stored here ─────────┤
+    scrubber: damaged blobs ───────────────────────────────────────┼──> missing
+    census: a fragment whose number another holder keeps ──────────┘
+    missing ── census of all nodes ──> fetched or rebuilt, verified, synced
+                 └── too few fragments for a while ──> reported as lost
+
+The log shows exactly what a node has missed, as far as the log reaches back. A comparison of all
+references with all stored blobs finds the rest. A comparison runs after each start, after a
+placement change, after the loss of a device, and every `COMPARISON_INTERVAL_S`. The cursor stays
+before the first command whose blob is still missing, so that a restart continues there.
+
+Repair only adds files. A node keeps its fragment when the placement changes
+(`rucket.cluster.blobs.fragment_plan`), and gives up only a confirmed duplicate.
+
+Each step is bounded and returns its cost, by which `rucket.jobs.compaction.PacedCompaction` limits
+the rate.
+"""
+
+from __future__ import annotations
+
+import itertools
+import logging
+from collections import deque
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from rucket.cluster.blobs.blob_fetching import BlobFetcher, is_small_replica
+from rucket.cluster.blobs.census import (
+    BLOBS_PER_CENSUS,
+    REPLICA,
+    full_spare,
+    required_count,
+    stored_number,
+    take_census,
+)
+from rucket.cluster.blobs.fragment_plan import fragments_to_build
+from rucket.cluster.blobs.lost_blobs import LostBlobs
+from rucket.cluster.blobs.surplus_removal import SurplusRemoval
+from rucket.cluster.members import holders_of
+from rucket.model.errors import CorruptionError, LogPositionLostError
+from rucket.model.hlc import physical_ms_of
+from rucket.model.names import BlobId
+from rucket.state.commands import (
+    MergeVersion,
+    MoveContent,
+    MoveExtent,
+    PutObject,
+    PutPart,
+    decode_command,
+)
+from rucket.state.rows import applied_position
+from rucket.store.blobs.blob_ids import coding_of
+from rucket.store.blobs.passes import Passes
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Generator, Iterator, Sequence
+
+    from rucket.cluster.blobs.census import Census
+    from rucket.cluster.members import Members
+    from rucket.model.records import Extent
+    from rucket.observe.repair_metrics import RepairMetrics
+    from rucket.ports.clock import Clock
+    from rucket.ports.copies import CopyStore
+    from rucket.ports.index import IndexReader
+    from rucket.ports.log import LogEntry
+    from rucket.store.log_cursors import LogCursors
+    from rucket.store.wal.tail import LogTail
+
+    NamedBlobs = Callable[[bytes], Iterator[bytes]]
+    """The ids that rows name among those that begin with some bytes, in order."""
+
+CURSOR_NAME: Final = "copies"
+TOGETHER_MAX: Final = 16
+"""So many small blobs are fetched at once."""
+
+COMPARISON_INTERVAL_S: Final = 24 * 60 * 60.0
+
+RETRY_S: Final = 10 * 60.0
+"""The shortest time between comparisons that repeat an inconclusive one."""
+
+ON_ITS_WAY_MS: Final = 10_000
+"""A blob may come so long after its command; then it isn't fetched."""
+
+LOST_AFTER_S: Final = 30.0
+"""A blob is reported as lost after this time, because the index may not show its deletion yet."""
+
+MISSING_MAX: Final = 10_000
+NOTED_MAX: Final = 100_000
+"""So many blobs are known to be missing, or waited for, at a time: some MB."""
+
+_SAVE_INTERVAL_S: Final = 1.0
+_READ_SIZE_BYTES: Final = 1024 * 1024
+_IDS_PER_LIST: Final = 4000
+_LOOK_COST_BYTES: Final = 4096
+
+_logger = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class RepairPorts:
+    """The ports of replica repair.
+
+    Attributes:
+        own: the blobs of this node alone.
+        index: for this use alone.
+        is_current: see `SurplusRemoval`.
+    """
+
+    own: CopyStore
+    members: Members
+    index: IndexReader
+    log: LogTail
+    cursors: LogCursors
+    named_blobs: NamedBlobs
+    observer: RepairMetrics
+    clock: Clock
+    is_current: Callable[[], bool] = lambda: True
+
+
+@dataclass(slots=True)
+class _Wanted:
+    """A blob that should be here.
+
+    Attributes:
+        sequence_number: of the command that named it; 0 if a comparison has found it.
+        due_s: when it has had the time to come by itself.
+        size_bytes: of it, or of what is used of it; 0 if it isn't known yet.
+        lacked_since_s: since when the blob has been unrecoverable, or None.
+    """
+
+    blob_id: BlobId
+    sequence_number: int = 0
+    due_s: float = 0.0
+    size_bytes: int = 0
+    lacked_since_s: float | None = None
+
+
+class ReplicaRepairer:
+    """Gets what is missing, in steps: a `Compaction` of `rucket.jobs.compaction`. Blocks; one
+    thread at a time.
+    """
+
+    def __init__(self, ports: RepairPorts) -> None:
+        self._ports = ports
+        self._position: int | None = None
+        self._noted: deque[_Wanted] = deque()
+        self._missing: dict[BlobId, _Wanted] = {}
+        self._taken_away: deque[BlobId] = deque()
+        self._comparison: Iterator[BlobId | None] | None = None
+        self._compared_s = float("-inf")
+        self._compared_map = ports.members.map
+        self._has_compared_all = False
+        self._saved_position = -1
+        self._saved_s = float("-inf")
+        self._has_read_log = self._has_dropped = False
+        self._lost_devices: frozenset[int] = frozenset()
+        self._unverified: list[BlobId] = []
+        self._has_unverified = False
+        self._is_inconclusive = False
+        self._away: set[str] = set()
+        self._fetcher = BlobFetcher(ports.own, ports.members, self._is_named)
+        self._removal = SurplusRemoval(ports.own, ports.members, ports.clock, ports.is_current)
+        self._lost = LostBlobs(
+            ports.own, ports.members, self._is_named, ports.observer, ports.clock
+        )
+        self._passes = Passes(self._pass)
+
+    def replace(self, blob_id: BlobId) -> None:
+        """Has a blob got again that was damaged, and isn't here any more. On any thread; doesn't
+        block.
+        """
+        self._taken_away.append(blob_id)
+
+    def step(self) -> int:
+        """Does a bounded piece of work.
+
+        Returns:
+            How many bytes it has moved, or what it did instead comes to; 0 when there is nothing
+            to do now.
+
+        Raises:
+            CorruptionError: the log or rows can't be read.
+            StorageFullError, DeviceError: nothing can be written here.
+        """
+        return self._passes.step()
+
+    def _pass(self) -> Iterator[int]:
+        """Looks at what is new, and fetches what can be."""
+        is_current = self._ports.is_current()
+        self._follow_changes(is_current=is_current)
+        is_at_end = self._read_log()
+        while self._taken_away:
+            blob_id = self._taken_away.popleft()
+            self._missing.setdefault(blob_id, _Wanted(blob_id))
+        yield from self._take_noted()
+        self._has_read_log = is_current and is_at_end
+        yield from self._compare()
+        self._verify_fragments()
+        self._tell()
+        if self._missing:
+            yield from self._fetch_missing()
+            self._tell()
+        self._save_cursor()
+        yield from self._lost.review(self._ports.index, self.replace)
+
+    def _follow_changes(self, *, is_current: bool) -> None:
+        """Starts a comparison if the placement or the devices have changed."""
+        members = self._ports.members
+        self._removal.is_settled()
+        lost_devices = self._ports.own.lost_devices()
+        if self._compared_map is not members.map or self._lost_devices != lost_devices:
+            self._compared_map, self._lost_devices = members.map, lost_devices
+            self._compare_anew()
+            self._is_inconclusive = True
+            self._tell()
+        # A node that was out of contact may have built the same fragment number as this node.
+        away = {member.name for member in members.others if member.is_away}
+        if self._away - away or not is_current:
+            self._is_inconclusive = True
+        self._away = away
+
+    def _tell(self) -> None:
+        size_bytes = sum(each.size_bytes for each in self._missing.values())
+        is_counted = self._has_compared_all and self._has_read_log
+        is_counted = is_counted and not self._has_dropped and len(self._missing) < MISSING_MAX
+        placement = self._compared_map.fingerprint if is_counted else None
+        self._ports.observer.is_missing(len(self._missing), size_bytes, placement)
+
+    # --- what the log names
+
+    def _read_log(self) -> bool:
+        """Notes the blobs of some commands. Returns whether it has read all applied commands."""
+        with self._ports.index.snapshot() as snapshot:
+            applied, _ = applied_position(snapshot)
+        if self._position is None:
+            self._position = self._first_position(applied)
+            self._save_cursor()  # the log is kept for us from now on
+        try:
+            for entry in self._next_entries(self._position, applied):
+                # Stamps stay ahead of a clock that has gone back.
+                age_ms = self._ports.clock.wall_ms() - physical_ms_of(entry.hlc)
+                due_s = self._ports.clock.monotonic_s() + (ON_ITS_WAY_MS - max(0, age_ms)) / 1000
+                self._noted.extend(_named_by(entry, due_s))
+                self._position = entry.sequence_number
+        except LogPositionLostError as error:
+            _logger.warning("%s: replica repair compares all blobs instead", error)
+            self._position = applied
+            self._compare_anew()
+        # Until all is compared, something may be missing unnoticed.
+        self._ports.observer.is_behind_by(applied - self._position + (not self._has_compared_all))
+        return applied == self._position
+
+    def _compare_anew(self) -> None:
+        self._comparison, self._compared_s = None, float("-inf")
+        self._has_compared_all = False
+
+    def _next_entries(self, position: int, applied: int) -> Sequence[LogEntry]:
+        if applied < position:  # the log has lost its end, and goes on from there
+            raise LogPositionLostError(position, applied + 1)
+        if applied == position or len(self._noted) >= NOTED_MAX:
+            return ()
+        return self._ports.log.read(position, applied, _READ_SIZE_BYTES)
+
+    def _first_position(self, applied: int) -> int:
+        try:
+            position = self._ports.cursors.load(CURSOR_NAME)
+        except CorruptionError as error:
+            _logger.warning("%s: replica repair compares all blobs instead", error)
+            position = None
+        return applied if position is None else position
+
+    def _save_cursor(self) -> None:
+        """Before the first command that isn't done with."""
+        assert self._position is not None, "the log was looked at"
+        now_s = self._ports.clock.monotonic_s()
+        if now_s - self._saved_s < _SAVE_INTERVAL_S:
+            return
+        numbers = [each.sequence_number for each in self._missing.values() if each.sequence_number]
+        numbers += [each.sequence_number for each in itertools.islice(self._noted, 1)]
+        position = min([self._position, *(number - 1 for number in numbers)])
+        if position != self._saved_position:
+            self._ports.cursors.save(CURSOR_NAME, position)
+            self._saved_position, self._saved_s = position, now_s
+
+    def _take_noted(self) -> Iterator[int]:
+        """Looks whether the blobs of commands have come, which had time to."""
+        now_s = self._ports.clock.monotonic_s()
+        while self._noted and self._noted[0].due_s <= now_s:
+            if len(self._missing) >= MISSING_MAX:
+                return
+            if self._ports.members.is_kept_here(self._noted[0].blob_id):
+                self._inspect(self._noted[0])
+            self._noted.popleft()
+            yield _LOOK_COST_BYTES
+
+    def _inspect(self, wanted: _Wanted) -> None:
+        """Records a blob as missing, or queues its fragment for a census if that is necessary."""
+        blob_id = wanted.blob_id
+        number = stored_number(self._ports.own, blob_id)
+        if number is None:
+            self._missing[blob_id] = wanted
+        elif number != REPLICA and self._needs_census(blob_id, number):
+            self._has_unverified = True
+            self._unverified.append(blob_id)
+            if len(self._unverified) >= BLOBS_PER_CENSUS:
+                self._verify_fragments()
+
+    def _needs_census(self, blob_id: BlobId, number: int) -> bool:
+        """Whether this node's fragment may be a duplicate, or one of too few.
+
+        A fragment with the number of this node's position is never the duplicate.
+        """
+        holders = holders_of(self._ports.members.map, blob_id)
+        is_too_few = sum(map(bool, holders)) < required_count(blob_id)
+        return holders[number] != self._ports.members.own or is_too_few
+
+    def _verify_fragments(self) -> None:
+        """Records the queued fragments as missing if they are duplicates, or their blob is lost."""
+        members, blob_ids, self._unverified = self._ports.members, self._unverified, []
+        for census in take_census(self._ports.own, members, blob_ids, self._is_holder):
+            if census.unreachable - self._away:
+                self._is_inconclusive = True
+            if self._number_to_build(census) is not None or census.is_lost:
+                self._missing.setdefault(census.blob_id, _Wanted(census.blob_id))
+
+    def _is_holder(self, name: str, blob_id: BlobId) -> bool:
+        return name in holders_of(self._ports.members.map, blob_id)
+
+    def _number_to_build(self, census: Census) -> int | None:
+        members = self._ports.members
+        holders = holders_of(members.map, census.blob_id)
+        return fragments_to_build(holders, census).get(members.own)
+
+    def _is_named(self, blob_id: BlobId) -> bool:
+        return any(True for _ in self._ports.named_blobs(blob_id))
+
+    # --- what rows name
+
+    def _compare(self) -> Iterator[int]:
+        """Goes on comparing, as long as there is room for what is missing."""
+        now_s = self._ports.clock.monotonic_s()
+        if self._comparison is None:
+            is_repeated = self._is_inconclusive and self._has_unverified
+            if now_s - self._compared_s < (RETRY_S if is_repeated else COMPARISON_INTERVAL_S):
+                return
+            # The comparison that follows a change is repeated once, when all nodes know the change.
+            self._is_inconclusive = self._is_inconclusive and not self._has_compared_all
+            if self._has_dropped:
+                self._has_compared_all = self._has_dropped = False
+            self._comparison, self._compared_s = self._find_by_danger(), now_s
+        while len(self._missing) < MISSING_MAX:
+            try:
+                blob_id = next(self._comparison)
+            except StopIteration:
+                self._comparison = None
+                self._has_compared_all = True
+                return
+            except BaseException:
+                self._comparison, self._compared_s = None, float("-inf")
+                raise
+            if blob_id is not None and blob_id not in self._missing:
+                self._inspect(_Wanted(blob_id))
+            yield _LOOK_COST_BYTES
+
+    def _find_by_danger(self) -> Iterator[BlobId | None]:
+        """Missing blobs, first the ones whose replicas were on several absent nodes: there may be
+        more than can be held in memory.
+        """
+        members = self._ports.members
+        away = {member.name for member in members.others if member.is_away}
+        if len(away) > 1:
+            yield from self._find_unlisted(
+                lambda blob_id: len(away.intersection(holders_of(members.full_map, blob_id))) > 1
+            )
+        yield from self._find_unlisted(lambda _: True)
+
+    def _find_unlisted(self, is_looked_for: Callable[[BlobId], bool]) -> Iterator[BlobId | None]:
+        """Referenced blobs that belong here and aren't listed, and all fragments, which may be
+        duplicates; None now and then, where there is nothing. Both lists are in order.
+        """
+        prefixes = (bytes([first]) for first in range(256))
+        every = (BlobId(each) for prefix in prefixes for each in self._ports.named_blobs(prefix))
+        is_kept_here = self._ports.members.is_kept_here
+        named = (each for each in every if is_kept_here(each) and is_looked_for(each))
+        wanted = next(named, None)
+        after: BlobId | None = None
+        while wanted is not None:
+            listed = self._ports.own.list_ids(after, _IDS_PER_LIST)
+            after = listed[-1][0] if listed else None
+            here = {blob_id for blob_id, _ in listed}
+            while wanted is not None and (after is None or wanted <= after):
+                if wanted not in here or coding_of(wanted) is not None:
+                    yield wanted
+                wanted = next(named, None)
+            yield None
+
+    # --- getting it
+
+    def _fetch_missing(self) -> Iterator[int]:
+        """Tries each once, those first that fewest others have. Where there is no room to know of
+        more, and none can be got now, others have their turn: a comparison finds these again.
+        """
+        missing_count = len(self._missing)
+        all_missing = list(self._missing.values())
+        for start in range(0, len(all_missing), BLOBS_PER_CENSUS):
+            some = [each.blob_id for each in all_missing[start : start + BLOBS_PER_CENSUS]]
+            censuses = take_census(self._ports.own, self._ports.members, some)
+            for census in censuses:
+                wanted = self._missing[census.blob_id]
+                wanted.size_bytes = census.size_bytes or wanted.size_bytes
+            self._tell()
+            censuses.sort(key=lambda each: (each.spare_count, not is_small_replica(each)))
+            together: list[Census] = []
+            for census in filter(self._is_to_be_fetched, censuses):
+                is_small = is_small_replica(census)
+                if together and not (is_small and len(together) < TOGETHER_MAX):
+                    yield from self._fetch_together(together)
+                    together = []
+                if is_small:
+                    together.append(census)
+                else:
+                    yield from self._fetch(census)
+            yield from self._fetch_together(together)
+            if self._compared_map is not self._ports.members.map:
+                return  # The next pass plans for the new placement.
+        if MISSING_MAX <= missing_count == len(self._missing):
+            self._missing.clear()
+            self._has_dropped = True
+            self._compared_s = min(
+                self._compared_s, self._ports.clock.monotonic_s() - COMPARISON_INTERVAL_S + RETRY_S
+            )
+
+    def _is_to_be_fetched(self, census: Census) -> bool:
+        """Whether a blob can be repaired now. Forgets the blob if it needs no repair or is lost."""
+        members, blob_id = self._ports.members, census.blob_id
+        is_wanted = self._is_named(blob_id) and members.is_kept_here(blob_id)
+        if is_wanted and census.spare_count < 0:
+            self._note_unreadable(census)
+            return False
+        if not is_wanted or self._is_in_place(census):
+            del self._missing[blob_id]
+            return False
+        self._missing[blob_id].lacked_since_s = None
+        is_degraded = census.spare_count < full_spare(blob_id, members.map.policy.copy_count)
+        return members.own not in census.unreachable and (members.is_moving or is_degraded)
+
+    def _is_in_place(self, census: Census) -> bool:
+        if coding_of(census.blob_id) is None:
+            return self._ports.members.own in census.numbers
+        return self._number_to_build(census) is None
+
+    def _note_unreadable(self, census: Census) -> None:
+        wanted, now_s = self._missing[census.blob_id], self._ports.clock.monotonic_s()
+        if not (census.is_lost and self._ports.is_current()):
+            wanted.lacked_since_s = None
+        elif wanted.lacked_since_s is None:
+            wanted.lacked_since_s = now_s
+        elif now_s - wanted.lacked_since_s >= LOST_AFTER_S:
+            self._lost.add(census)
+            del self._missing[census.blob_id]
+
+    def _fetch_together(self, censuses: Sequence[Census]) -> Iterator[int]:
+        stored = yield from self._fetcher.fetch_small(censuses)
+        for census in censuses:
+            if census in stored:
+                self._note_stored(census)
+            else:
+                yield from self._fetch(census)
+
+    def _fetch(self, census: Census) -> Iterator[int]:
+        is_replica = coding_of(census.blob_id) is None
+        fetch = self._fetcher.fetch_replica if is_replica else self._build_fragment
+        if (yield from fetch(census)):
+            self._note_stored(census)
+
+    def _build_fragment(self, census: Census) -> Generator[int, None, bool]:
+        """Builds a fragment that no other holder has.
+
+        A duplicate on this node is deleted only when its successor is complete.
+        """
+        members, blob_id = self._ports.members, census.blob_id
+        cluster_map, number = members.map, self._number_to_build(census)
+        has_duplicate = members.own in census.numbers
+        if number is None or (has_duplicate and not self._removal.is_settled()):
+            return False
+
+        def may_store() -> bool:
+            if members.map is not cluster_map:
+                return False
+            return not has_duplicate or self._removal.remove_duplicate(blob_id)
+
+        is_stored = yield from self._fetcher.build_fragment(census, number, may_store)
+        if is_stored and self._needs_census(blob_id, number):
+            # A holder with another view of the cluster may be building the same number.
+            self._has_unverified = self._is_inconclusive = True
+        return is_stored
+
+    def _note_stored(self, census: Census) -> None:
+        self._ports.observer.fetched(census.size_bytes)
+        del self._missing[census.blob_id]
+
+
+def _named_by(entry: LogEntry, due_s: float) -> Iterator[_Wanted]:
+    """The blobs that a command was the first to name."""
+    command = decode_command(entry.payload)
+    extents: Sequence[Extent] = ()
+    match command:
+        case (
+            PutObject(shares_blobs=False)
+            | PutPart(shares_blobs=False)
+            | MoveContent()
+            | MergeVersion(upload_id=b"")
+        ):
+            extents = command.content.extents
+        case MoveExtent(shares_blobs=False):
+            extents = (command.moved,)
+        case _:
+            pass
+    for extent in extents:
+        blob_id = BlobId(extent.blob_id)
+        yield _Wanted(blob_id, entry.sequence_number, due_s, extent.size_bytes)

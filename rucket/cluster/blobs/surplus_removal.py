@@ -1,0 +1,118 @@
+"""Deletes this node's replica or fragment of a live blob, once other nodes make it unnecessary.
+
+All other deletions concern blobs that no object needs, and are in `rucket.removal`.
+
+Two nodes that follow different placements could each delete their file and rely on the other. A
+node therefore deletes only while its index is current, and only after its placement has been
+unchanged for `SETTLED_S`. By then, no node with a current index follows an older placement.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from rucket.cluster.blobs.census import take_census
+from rucket.cluster.blobs.fragment_plan import fragment_keepers
+from rucket.cluster.members import holders_of
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from rucket.cluster.blobs.census import Census
+    from rucket.cluster.members import Members
+    from rucket.cluster.placement import ClusterMap
+    from rucket.model.names import BlobId
+    from rucket.ports.clock import Clock
+    from rucket.ports.copies import CopyStore
+
+SETTLED_S: Final = 30.0
+"""Must exceed `rucket.daemon.membership.index_freshness.AGE_S_MAX`, the age of a view that counts
+as current.
+"""
+
+CENSUS_AGE_S_MAX: Final = 15.0
+"""A process that was paused for longer takes a new census before it deletes anything."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Evidence:
+    """A census of the holders, with the placement and the time at which it began."""
+
+    census: Census
+    cluster_map: ClusterMap
+    begun_s: float
+
+
+class SurplusRemoval:
+    """Checks and performs the deletions. Blocks, and is used by one thread at a time.
+
+    Args:
+        own: the blobs of this node alone.
+        is_current: whether this node has recently confirmed that it knows the cluster's placement.
+    """
+
+    def __init__(
+        self, own: CopyStore, members: Members, clock: Clock, is_current: Callable[[], bool]
+    ) -> None:
+        self._own = own
+        self._members = members
+        self._clock = clock
+        self._is_current = is_current
+        self._map = members.map
+        self._changed_s = clock.monotonic_s()
+
+    def is_settled(self) -> bool:
+        """Whether deletions are allowed. Call this regularly, because it also starts the wait."""
+        now_s = self._clock.monotonic_s()
+        if self._map is not self._members.map or not self._is_current():
+            self._map, self._changed_s = self._members.map, now_s
+            return False
+        return now_s - self._changed_s >= SETTLED_S
+
+    def remove_surplus(self, blob_ids: Sequence[BlobId]) -> int:
+        """Deletes the files that belong on other nodes, and returns how many were deleted.
+
+        This is safe because every holder has just confirmed a replica or a distinct fragment, so
+        the blob is fully redundant without this node. A blob with more fragments than there are
+        nodes never passes this check.
+        """
+        removed_count = 0
+        for evidence in self._gather(blob_ids):
+            census = evidence.census
+            holders = holders_of(evidence.cluster_map, census.blob_id)
+            if self._members.own not in holders and census.is_complete_on(holders):
+                removed_count += self._delete(evidence)
+        return removed_count
+
+    def remove_duplicate(self, blob_id: BlobId) -> bool:
+        """Deletes this node's fragment if another holder keeps the same number.
+
+        This is safe because the number of distinct fragments stays the same, and because the keeper
+        never deletes its fragment as a duplicate (`fragment_keepers`).
+        """
+        (evidence,) = self._gather([blob_id])
+        census, own = evidence.census, self._members.own
+        holders = holders_of(evidence.cluster_map, blob_id)
+        if own not in holders or own not in census.numbers:
+            return False
+        return fragment_keepers(holders, census)[census.numbers[own]] != own and self._delete(
+            evidence
+        )
+
+    def _gather(self, blob_ids: Sequence[BlobId]) -> list[_Evidence]:
+        cluster_map, begun_s = self._members.map, self._clock.monotonic_s()
+        censuses = take_census(
+            self._own,
+            self._members,
+            blob_ids,
+            lambda name, blob_id: name in holders_of(cluster_map, blob_id),
+        )
+        return [_Evidence(census, cluster_map, begun_s) for census in censuses]
+
+    def _delete(self, evidence: _Evidence) -> bool:
+        is_fresh = self._clock.monotonic_s() - evidence.begun_s <= CENSUS_AGE_S_MAX
+        if not (self.is_settled() and evidence.cluster_map is self._map and is_fresh):
+            return False
+        self._own.delete(evidence.census.blob_id)
+        return True

@@ -1,0 +1,86 @@
+"""Decides which blobs are re-encoded in more fragments, after nodes have returned or were added.
+
+A blob that was written or re-encoded for fewer nodes uses more space than a new blob would. Nothing
+is at risk, so widening waits until the cluster has been complete and unchanged for a while.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from rucket.cluster.erasure import Profile
+from rucket.model.errors import DeviceError
+from rucket.store.blobs.blob_ids import coding_of
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rucket.cluster.blobs.replicated_blobs import Redundancy
+    from rucket.cluster.members import Members
+    from rucket.model.records import Extent
+    from rucket.ports.clock import Clock
+    from rucket.ports.copies import Room
+
+_FILL_MAX: Final = 0.85
+"""The old and the new blob coexist until garbage collection, so nearly full nodes widen nothing."""
+
+
+class WideningPolicy:
+    """The `Widening` of `rucket.jobs.reencoding`.
+
+    Args:
+        delay_s: how long all nodes must have been reachable, with an unchanged placement.
+        own_room: the used and total space of this node. Blocks.
+    """
+
+    def __init__(
+        self,
+        members: Members,
+        redundancy: Redundancy,
+        clock: Clock,
+        delay_s: float,
+        own_room: Callable[[], Room],
+    ) -> None:
+        self._members = members
+        self._redundancy = redundancy
+        self._clock = clock
+        self._delay_s = delay_s
+        self._own_room = own_room
+        self._map = members.map
+        self._wanted = self._wanted_profile()
+        self._stable_since_s = clock.monotonic_s()
+
+    def stable_period(self) -> object | None:
+        """See `Widening.stable_period`."""
+        members, now_s = self._members, self._clock.monotonic_s()
+        if self._map is not members.map:
+            self._map, self._stable_since_s = members.map, now_s
+            self._wanted = self._wanted_profile()
+        if members.map != members.full_map or any(each.is_away for each in members.others):
+            self._stable_since_s = now_s
+            return None
+        is_due = members.is_moving and now_s - self._stable_since_s >= self._delay_s
+        return self._stable_since_s if is_due and self._wanted is not None else None
+
+    def _wanted_profile(self) -> Profile | None:
+        fragments = self._redundancy.fragments
+        return fragments and self._map.profile_for(fragments)
+
+    def is_too_narrow(self, extent: Extent) -> bool:
+        """See `Widening.is_too_narrow`."""
+        wanted = self._wanted
+        if wanted is None or extent.size_bytes < self._redundancy.fragments_from_bytes:
+            return False
+        coding = coding_of(extent.blob_id)
+        present = (
+            Profile(1, self._map.policy.copy_count - 1) if coding is None else Profile(*coding)
+        )
+        return wanted > present and wanted.parity_count >= present.parity_count
+
+    def has_capacity(self) -> bool:
+        """See `Widening.has_capacity`."""
+        try:
+            rooms = [self._own_room(), *(member.room() for member in self._members.others)]
+        except DeviceError:
+            return False
+        return all(room.used_bytes <= _FILL_MAX * room.size_bytes for room in rooms)

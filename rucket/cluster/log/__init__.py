@@ -1,0 +1,1 @@
+"""The replicated metadata log: Raft networking, voter changes, reads and catch-up."""

@@ -1,0 +1,365 @@
+"""Detects nodes whose committed history differs from this node's history.
+
+Raft assumes that a voter never forgets. If a voter is restored from a snapshot while every node
+that could notice is down, the cluster can commit a second history. Equal terms and indexes then no
+longer imply equal entries, so nodes compare content in every handshake.
+
+::
+
+    handshake ─> the node that is ahead or level finds the other's position in its own log
+                   ├─ match ────> they exchange Raft messages
+                   └─ conflict ─> they exchange only handshakes
+                                    └─> a majority confirms the leader ─> the leader rejects the
+                                        node that conflicts with it ─> that node stops
+
+A conflict alone never stops a node, because it does not show which side the majority is on. Only
+committed entries are compared, so Raft's normal operation cannot cause a conflict.
+"""
+
+from __future__ import annotations
+
+import logging
+from contextlib import closing
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from rucket.cluster.consensus.messages import History, Tip
+from rucket.cluster.log.committed_commands import tip_of
+from rucket.cluster.log.links import node_of
+from rucket.model.errors import DataDirectoryError, OperatingError
+from rucket.store.wal.tail import LogTail
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rucket.cluster.consensus.journal import Journal
+    from rucket.cluster.consensus.member import Member
+    from rucket.cluster.consensus.messages import Greeting
+    from rucket.cluster.log.committed_commands import CommittedCommands
+    from rucket.ports.disk import Disk
+    from rucket.ports.log import LogEntry
+    from rucket.ports.tasks import Tasks
+
+_MANUAL: Final = "See “A node with a different history” in cluster.md"
+
+_logger = logging.getLogger(__name__)
+
+
+class DivergedHistoryError(DataDirectoryError):
+    """This node has committed commands that the majority of its cluster does not have."""
+
+
+@dataclass(frozen=True, slots=True)
+class DivergencePorts:
+    """What the comparison needs from its node.
+
+    Attributes:
+        log_directory: the directory of the write-ahead log.
+        journal: returns the current Raft log.
+        recent: returns a command by its sequence number if it is still cached.
+        notify: sends a new handshake to the named node.
+    """
+
+    commands: CommittedCommands
+    disk: Disk
+    log_directory: str
+    tasks: Tasks
+    journal: Callable[[], Journal]
+    recent: Callable[[int], LogEntry | None]
+    notify: Callable[[str], None]
+
+
+@dataclass(slots=True)
+class _Peer:
+    """What is known about one process of another node.
+
+    Attributes:
+        history: from its latest handshake.
+        is_checked: whether this node has compared everything that it can compare.
+        is_matched: whether the peer's history needs no further lookup during this connection.
+        differs: whether this node has found a conflict.
+        is_rejected: whether a majority confirmed this node's leadership after the conflict.
+        claimed_record: a record of this node's Raft log that the peer knows and this node lacks.
+    """
+
+    name: str
+    history: History
+    is_voter: bool = False
+    is_checked: bool = False
+    is_matched: bool = False
+    differs: bool = False
+    is_confirming: bool = False
+    is_rejected: bool = False
+    rejects_this_node: bool = False
+    claimed_record: int = 0
+
+
+def tips_conflict(first: Tip, second: Tip) -> bool:
+    """Return whether two commands cannot belong to one history."""
+    if not (first.hlc and second.hlc):
+        return False
+    if first.sequence_number != second.sequence_number:
+        earlier, later = sorted((first, second), key=lambda tip: tip.sequence_number)
+        return earlier.hlc > later.hlc
+    has_checksums = bool(first.checksum and second.checksum)
+    return first.hlc != second.hlc or (has_checksums and first.checksum != second.checksum)
+
+
+def journal_conflicts(journal: Journal, other: History) -> bool:
+    """Return whether another node's last committed entry contradicts the entries committed here."""
+    committed = journal.commit_index
+    if not (other.index and committed >= journal.first_index > 0):
+        return False
+    nearest = min(max(other.index, journal.first_index), committed)
+    term, count = journal.term_at(nearest) or 0, journal.sequence_number_at(nearest)
+    if other.index < nearest:
+        return other.term > term or other.command_count > count
+    if other.index > nearest:
+        return other.term < term or other.command_count < count
+    is_same_place = (other.term, other.command_count) == (term, count)
+    return not is_same_place or journal.contradicts(nearest, other.fingerprint)
+
+
+class Divergence:
+    """Compares this node's history with the histories of its peers.
+
+    Args:
+        session: random bytes that identify this process.
+
+    Attributes:
+        excluded: the consensus names of the peers with which no Raft message may be exchanged.
+    """
+
+    def __init__(self, session: bytes, ports: DivergencePorts) -> None:
+        self._session, self._ports = session, ports
+        self._peers: dict[str, _Peer] = {}
+        self._lookups: dict[str, _Peer] = {}
+        self._is_looking_up = False
+        self._conflicting: set[str] = set()
+        self.excluded: set[str] = set()
+
+    # --- handshakes
+    def describe(self, *, leads: bool) -> History:
+        """Return this node's position and findings for a handshake."""
+        journal, peers = self._ports.journal(), self._peers.values()
+        term = journal.term_at(journal.commit_index) if journal.is_founded else None
+        index = 0 if term is None else journal.commit_index
+        return History(
+            self._session,
+            self._ports.commands.tip,
+            index,
+            term or 0,
+            journal.sequence_number_at(index) if index else 0,
+            journal.fingerprint_at(index),
+            checked=tuple(peer.history.session for peer in peers if peer.is_checked),
+            conflicts=tuple(peer.history.session for peer in peers if peer.differs),
+            rejected=tuple(peer.history.session for peer in peers if peer.is_rejected and leads),
+        )
+
+    def observe(self, greeting: Greeting, claimed_record: int) -> None:
+        """Compare the history in a handshake. Nodes of earlier releases send none.
+
+        Args:
+            claimed_record: see `claimed_record`. 0 if the handshake makes no such claim.
+        """
+        node, history = node_of(greeting.name), greeting.history
+        peer = self._peers.get(node)
+        if peer is not None and (history is None or history.session != peer.history.session):
+            self.excluded.discard(peer.name)
+            self._conflicting.discard(peer.name)
+            del self._peers[node]
+        if history is None:
+            return
+        peer = self._peers.setdefault(node, _Peer(greeting.name, history))
+        peer.history, peer.is_voter = history, greeting.name in greeting.members
+        peer.rejects_this_node = self._session in history.rejected
+        peer.claimed_record = max(peer.claimed_record, claimed_record)
+        journal = self._ports.journal()
+        # Before a cluster exists, `choose_founder` deals with nodes that bring different data.
+        if greeting.members or journal.members_at(journal.last_index):
+            self._compare(peer)
+        self._update_exclusion(peer)
+
+    def link_lost(self, name: str) -> None:
+        """Forget a match, because the histories can diverge while the nodes are disconnected."""
+        if (peer := self._peers.get(node_of(name))) is not None:
+            peer.is_checked = peer.is_matched = peer.rejects_this_node = False
+
+    def is_trusted(self, name: str, leader: str | None) -> bool:
+        """Return whether to believe what a peer remembers about the Raft logs of voters.
+
+        A diverged node remembers the restored voter's lost records. If the majority believed it,
+        that voter would give up its vote, and the majority would stop.
+        """
+        peer = self._peers.get(node_of(name))
+        if peer is None:
+            return True
+        if leader not in (None, name) and self._is_ahead(peer):
+            return False  # The leader has yet to send these commands or to reject the peer.
+        is_mutual = peer.is_checked and self._session in peer.history.checked
+        return is_mutual and name not in self._conflicting
+
+    def claimed_record(self, name: str) -> int:
+        """Return a record of this node's Raft log that a peer knew before this node had it, or 0.
+
+        The peer stays excluded until it is trusted or turns out to conflict.
+        """
+        peer = self._peers.get(node_of(name))
+        return 0 if peer is None else peer.claimed_record
+
+    # --- comparing
+    def _compare(self, peer: _Peer) -> None:
+        journal, own, other = self._ports.journal(), self._ports.commands.tip, peer.history
+        if peer.differs:
+            return
+        number = other.tip.sequence_number
+        if tips_conflict(own, other.tip) or journal_conflicts(journal, other):
+            self._conclude(peer, differs=True)
+        elif peer.is_matched:
+            return
+        elif number in (0, own.sequence_number) or self._matches_journal(other):
+            self._conclude(peer, differs=False)
+        elif number > own.sequence_number:
+            self._set_checked(peer)
+        elif (entry := self._ports.recent(number)) is not None:
+            self._conclude(peer, differs=tips_conflict(tip_of(entry), other.tip))
+        elif peer.is_voter or journal.is_founded:  # Learners spare each other the disk reads.
+            peer.is_checked = False
+            self._lookups[node_of(peer.name)] = peer
+            if not self._is_looking_up:
+                self._is_looking_up = True
+                self._ports.tasks.spawn_essential(self._look_up(), "compare-histories")
+
+    def _matches_journal(self, other: History) -> bool:
+        journal = self._ports.journal()
+        return (
+            other.index <= journal.commit_index
+            and other.tip.sequence_number <= other.command_count
+            and journal.fingerprint_at(other.index) == other.fingerprint != 0
+        )
+
+    async def _look_up(self) -> None:
+        """Compare the last commands of lagging peers with the write-ahead log, one at a time."""
+        while self._lookups:
+            peer = self._lookups.pop(next(iter(self._lookups)))
+            other = peer.history.tip
+            is_current = self._peers.get(node_of(peer.name)) is peer
+            is_behind = other.sequence_number <= self._ports.commands.tip.sequence_number
+            if peer.is_matched or not (is_current and is_behind):
+                continue
+            own = await self._ports.tasks.run_blocking(self._read_tip, other.sequence_number)
+            if self._peers.get(node_of(peer.name)) is peer and not peer.differs:
+                self._conclude(peer, differs=own is not None and tips_conflict(own, other))
+        self._is_looking_up = False
+
+    def _read_tip(self, number: int) -> Tip | None:
+        """Read a command from the write-ahead log. Return None if it is unavailable. Blocks."""
+        try:
+            with closing(LogTail(self._ports.disk, self._ports.log_directory)) as tail:
+                return tip_of(tail.read(number - 1, number, 1)[0])
+        except OperatingError:
+            return None
+
+    def _set_checked(self, peer: _Peer) -> None:
+        if not peer.is_checked:
+            peer.is_checked = True
+            self._ports.notify(node_of(peer.name))
+
+    def _conclude(self, peer: _Peer, *, differs: bool) -> None:
+        if differs:
+            peer.differs, peer.is_checked, peer.is_matched = True, False, False
+            self._update_exclusion(peer)
+            self._ports.notify(node_of(peer.name))
+        else:
+            peer.is_matched = True
+            self._set_checked(peer)
+
+    def _update_exclusion(self, peer: _Peer) -> None:
+        conflicts = peer.differs or self._session in peer.history.conflicts
+        if conflicts or peer.claimed_record:
+            self.excluded.add(peer.name)
+        if conflicts and peer.name not in self._conflicting:
+            self._conflicting.add(peer.name)
+            _logger.error(
+                "Node %s has a different history from this node (%d commands there, %d here), so "
+                "the two nodes no longer replicate to each other. The node that disagrees with "
+                "the majority will stop. %s",
+                node_of(peer.name),
+                peer.history.tip.sequence_number,
+                self._ports.commands.tip.sequence_number,
+                _MANUAL,
+            )
+
+    def _is_ahead(self, peer: _Peer) -> bool:
+        """Return whether a peer has applied more commands than this node has even received."""
+        journal = self._ports.journal()
+        received = journal.sequence_number_at(journal.last_index)
+        return peer.history.tip.sequence_number > max(received, self._ports.commands.last)
+
+    # --- the leader
+    def may_read(self, name: str) -> bool:
+        """Return whether a leader may confirm the reads of a peer."""
+        peer = self._peers.get(node_of(name))
+        if peer is None:
+            return True
+        if not peer.is_matched:
+            self._compare(peer)
+        return peer.is_matched and name not in self.excluded
+
+    def reject_diverged(self, leader: Member) -> None:
+        """Reject the peers that conflict with this leader, once a majority has confirmed it.
+
+        A confirmed leader has every committed command (Raft §5.4), so a peer with more commands
+        conflicts as well.
+        """
+        for peer in self._peers.values():
+            if peer.is_matched and peer.name not in self._conflicting:
+                continue
+            if not (peer.is_rejected or peer.is_confirming) and self._is_suspect(peer):
+                peer.is_confirming = True
+                leader.read(partial(self._confirmed, peer, peer.history))
+
+    def _is_suspect(self, peer: _Peer) -> bool:
+        return peer.name in self._conflicting or self._is_ahead(peer)
+
+    def _confirmed(self, peer: _Peer, history: History, index: int | None) -> None:
+        peer.is_confirming = False
+        if index is None or self._peers.get(node_of(peer.name)) is not peer:
+            return
+        # A confirmation says nothing about commands that a peer applied after it was requested.
+        is_unchanged = history.tip == peer.history.tip
+        if peer.name in self._conflicting or (is_unchanged and self._is_ahead(peer)):
+            peer.is_rejected = True
+            self._conclude(peer, differs=True)
+
+    # --- a node without a leader
+    @property
+    def trouble(self) -> str:
+        """The conflicts that may explain why this node has no leader, or an empty string."""
+        if not self._conflicting:
+            return ""
+        nodes = ", ".join(sorted(map(node_of, self._conflicting)))
+        return (
+            f"this node has a different history from {nodes}. Start all other nodes, so that a "
+            f"majority can decide which history continues. {_MANUAL}"
+        )
+
+    def stop_if_rejected(self) -> None:
+        """Call this only on a node that has no leader of its own history.
+
+        Raises:
+            DivergedHistoryError: the leader of the cluster has rejected this node's history.
+        """
+        for node, peer in self._peers.items():
+            if peer.rejects_this_node:
+                raise DivergedHistoryError(
+                    f"this node has a different history from the majority of its cluster, led by "
+                    f"{node} ({self._ports.commands.last} commands here, "
+                    f"{peer.history.tip.sequence_number} there). Either a node was restored from "
+                    "a snapshot while this node was down, or this data_dir belongs to another "
+                    "cluster. This node has stopped and has kept its data, which may include "
+                    "acknowledged writes that the cluster has lost. Do not delete the data_dir. "
+                    "To read those writes, run rucket cluster recover on a copy of it. To rejoin "
+                    f"the cluster, start this node with an empty data_dir. {_MANUAL}"
+                )

@@ -1,0 +1,46 @@
+"""Outages in the log of a node: without a quorum, requests are answered 503."""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING, Final, NoReturn
+
+from rucket.model.errors import MajorityLostError
+
+if TYPE_CHECKING:
+    from rucket.cluster.log.replicated_log import ReplicatedLog
+    from rucket.ports.tasks import Tasks
+
+LOOK_S: Final = 1.0
+
+PATIENCE_S: Final = 5.0
+"""An election takes less, and needs no report."""
+
+_logger = logging.getLogger(__name__)
+
+
+async def report_outages(tasks: Tasks, log: ReplicatedLog) -> NoReturn:
+    """Logs when there is no leader, once for each reason, and when there is one again."""
+    told = ""
+    look_count = 0
+    while True:
+        reason = await _trouble(log)
+        look_count = look_count + 1 if reason else 0
+        if told and not reason:
+            _logger.warning("requests are answered again: %s leads the cluster", log.view().leader)
+            told = ""
+        elif reason != told and look_count * LOOK_S > PATIENCE_S:
+            _logger.warning("requests are answered 503: %s", reason)
+            told = reason
+        await tasks.sleep(LOOK_S)
+
+
+async def _trouble(log: ReplicatedLog) -> str:
+    """Why there is no leader; empty where there is one."""
+    if log.view().leader:
+        return ""
+    try:
+        await log.read_barrier()
+    except MajorityLostError as error:
+        return str(error)
+    return ""

@@ -1,0 +1,956 @@
+"""The log of a cluster of several nodes: the `Log` port over consensus.
+
+::
+
+    submit ─> own commands ─> who leads ─> a batch = an entry ─> journals of a majority: committed
+                                                                       │ on every member
+                                     own log of commands <─────────────┘ ─> apply ─> answer
+
+Each node keeps two logs. The *journal* has what consensus needs: entries that may still be taken
+back, terms, votes; it is synced before others hear of it. The *log of commands* is that of a single
+node: what is committed, and nothing else. It needs no sync of its own, for what a power cut takes
+of it is in the journal still. So whatever reads a log, events, checkpoints, backups, repairs, is
+the same with one node and with several, and a single node becomes one of several as it is.
+
+Nodes apply the same commands with the same numbers and stamps; a stamp follows from the one
+before it and the time that the leader gave the batch.
+
+A node that doesn't vote (`rucket.cluster.log.voters`) is told by the leader what is committed
+(`rucket.cluster.log.learners`). For its clients it is a node like any other.
+
+`State` has what a node does in its cluster. Without a majority it keeps its state, and refuses
+commands until there is a leader again.
+"""
+
+from __future__ import annotations
+
+import enum
+import logging
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, NoReturn
+
+from msgspec.structs import replace
+from typing_extensions import override
+
+from rucket.cluster.consensus.engine import Timing
+from rucket.cluster.consensus.entries import encode_batch
+from rucket.cluster.consensus.journal import Anchor, Journal
+from rucket.cluster.consensus.member import Member
+from rucket.cluster.consensus.messages import (
+    AppendEntries,
+    AskPosition,
+    Behind,
+    CheckpointPiece,
+    Fetch,
+    FetchCheckpoint,
+    Fetched,
+    Follows,
+    Forward,
+    Greeting,
+    Leads,
+    Message,
+    Pledge,
+    Position,
+)
+from rucket.cluster.log.bootstrap import choose_founder
+from rucket.cluster.log.catch_up import HOW_TO_FILL, CatchingUp, CatchingUpUser
+from rucket.cluster.log.clock_comparison import ASK_EVERY_S, ClusterClock
+from rucket.cluster.log.committed_commands import CommittedCommands, tip_of
+from rucket.cluster.log.divergence import Divergence, DivergencePorts
+from rucket.cluster.log.full_disk import once_there_is_room
+from rucket.cluster.log.learners import Learner, Learners
+from rucket.cluster.log.lease_holder import LeaseHolder
+from rucket.cluster.log.links import Links, LinkUser, node_of
+from rucket.cluster.log.proposals import WAITING_S_MAX, AcceptedProposals, Proposals
+from rucket.cluster.log.raft_log_storage import StoredJournal
+from rucket.cluster.log.read_barriers import ReadBarriers
+from rucket.cluster.log.voter_changes import Electorate
+from rucket.cluster.log.voters import majority_lost, wanted_count
+from rucket.model.errors import (
+    CommitUnknownError,
+    MajorityLostError,
+)
+from rucket.model.hlc import LOGICAL_BITS
+from rucket.model.records import ClusterNode
+from rucket.ports.cluster import UNREACHABLE, ClusterView, MemberView
+from rucket.ports.log import Log, LogEntry
+from rucket.ports.transport import ConnectionLostError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+
+    from rucket.cluster.log.catch_up import Reached
+    from rucket.cluster.log.snapshot_install import SeedPlaces
+    from rucket.ports.clock import Clock
+    from rucket.ports.disk import Disk
+    from rucket.ports.log import ApplyEntries, RefusePayloads
+    from rucket.ports.member_transport import MemberTransport
+    from rucket.ports.random import Random
+    from rucket.ports.tasks import Promise, Tasks
+    from rucket.store.read_lease import ReadLease
+    from rucket.store.wal.wal import Wal
+
+TOLD_MAX: Final = 10_000
+"""With so many messages that this node hasn't come to, others are cut off, and try again."""
+
+_TICK_S: Final = 0.03
+_BATCH_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
+_BATCH_COUNT_MAX: Final = 4096
+_GREET_AGAIN_S: Final = 0.5
+_PASS_ON_S: Final = 1.0
+"""As often at most the leader tells all how far each voter's journal goes."""
+
+_ASK_ANYBODY_S: Final = 1.0
+
+_SILENCE_PER_ELECTION: Final = 4
+"""After so many times the shortest election without a leader, no caller waits for one."""
+
+_logger = logging.getLogger(__name__)
+
+
+class State(enum.StrEnum):
+    """The role of a node in its cluster."""
+
+    FOUNDING = "has never belonged to a cluster: meets one, or founds it with others"
+    JOINING = "waits for a leader to say whether it votes, and is filled"
+    LEARNER = "has no vote, and applies what the leader says is committed"
+    FOLLOWER = "votes, and writes down what the leader sends"
+    LEADER = "gives commands their order"
+
+
+NEXT_STATES: Final = {
+    State.FOUNDING: {State.JOINING, State.FOLLOWER},
+    State.JOINING: {State.LEARNER, State.FOLLOWER, State.LEADER},
+    State.LEARNER: {State.JOINING, State.FOLLOWER, State.LEADER},
+    State.FOLLOWER: {State.LEADER, State.JOINING, State.LEARNER},
+    State.LEADER: {State.FOLLOWER, State.JOINING, State.LEARNER},
+}
+"""From one step to the next; simulated nodes are held to it."""
+
+SERVING: Final = frozenset({State.LEARNER, State.FOLLOWER, State.LEADER})
+"""The states in which a node can serve clients."""
+
+
+@dataclass(frozen=True, slots=True)
+class MemberPorts:
+    """The ports of a node.
+
+    Attributes:
+        commands: the log of commands, which is synced when it is told to.
+        make_journal: the storage of the journal, a log as well, which is always synced.
+    """
+
+    disk: Disk
+    places: SeedPlaces
+    commands: Wal
+    journal_directory: str
+    make_journal: Callable[[], Wal]
+    transport: MemberTransport
+    tasks: Tasks
+    clock: Clock
+    random: Random
+
+
+class ReplicatedLog(Log, LinkUser, CatchingUpUser):
+    """The log, as a node of a group has it. Call `open` first, in a thread that may block.
+
+    Args:
+        nodes: those of all that are known from the beginning (`set_nodes`).
+        lease: this node's read lease.
+    """
+
+    def __init__(
+        self,
+        node: str,
+        nodes: Collection[str],
+        ports: MemberPorts,
+        timing: Timing | None = None,
+        lease: ReadLease | None = None,
+    ) -> None:
+        self._node, self._nodes = node, {name: ClusterNode(name, "") for name in nodes}
+        self._commands, self._ports = CommittedCommands(ports.commands), ports
+        self._tasks, self._clock = ports.tasks, ports.clock
+        self._timing = timing or Timing()
+        self._stored = StoredJournal(
+            ports.disk, ports.journal_directory, ports.make_journal, ports.tasks, ports.random
+        )
+        self._memory = self._stored.memory
+        self._is_memory_news = False
+        self._known_record: tuple[int, str] = (0, "")  # of this journal, and a node that knows it
+        self._member: Member | None = None
+        self._name = node
+        others = sorted(self._nodes.keys() - {node})
+        self._links = Links(ports.transport, others, ports.tasks, ports.clock, self)
+        session = ports.random.token_bytes(8)
+        self._own = Proposals(session)
+        self._taken = AcceptedProposals()
+        self._time = ClusterClock(node, ports.clock)
+        self._compared_s = 0.0
+        self._barriers = ReadBarriers(ports.tasks, ports.random.token_bytes(4))
+        self._lease = LeaseHolder(ports.clock, lease)
+        self._events: list[Callable[[], None]] = []
+        self._reachable: set[str] = set()  # connected, and not excluded for their history
+        self._greetings: dict[str, Greeting] = {}
+        self._greeted_s = 0.0
+        self._wakeup: Promise[None] | None = None
+        self._apply: ApplyEntries | None = None
+        self._refuse: RefusePayloads | None = None
+        self._led_s = ports.clock.monotonic_s()
+        self._has_met_leader = False
+        self._catching_up = CatchingUp(
+            self, self._commands, ports.disk, ports.places, ports.tasks, ports.clock
+        )
+        self._trouble = ""
+        self._learner = Learner()
+        self._learners = Learners()
+        self._electorate = Electorate(self._commands, ports.clock, self._timing)
+        self._asked: tuple[float, int] = (0.0, 0)  # when anybody was asked last, and how often
+        self._announced: tuple[int, frozenset[str]] = (0, frozenset())  # see `_next_batch`
+        self._divergence = Divergence(
+            session,
+            DivergencePorts(
+                self._commands,
+                ports.disk,
+                ports.places.log,
+                ports.tasks,
+                lambda: self._journal,
+                self._learners.recent,
+                lambda node: self._links.greet([node]),
+            ),
+        )
+
+    def set_nodes(self, nodes: Iterable[ClusterNode]) -> None:
+        """Takes note of all nodes that belong to the cluster now. Once it runs."""
+        known = {node.name: node for node in nodes}
+        if known == self._nodes:
+            return
+        self._nodes = known
+        self._links.keep_to(known.keys() - {self._node})
+        self._wake()
+
+    @property
+    def _journal(self) -> Journal:
+        return self._stored.journal
+
+    # --- opening
+    def open(self, applied: int, applied_hlc: int) -> None:
+        """Opens journal and log of commands, and brings into the latter what is committed and a
+        power cut has taken from it. Blocks.
+
+        Args:
+            applied: the last command that the index shows: it is committed.
+
+        Raises:
+            CorruptionError: one of them isn't what was written.
+            UnknownFormatError: a newer Rucket wrote them.
+        """
+        self._commands.open(applied, applied_hlc)
+        self._stored.open(self._commands.last)
+        journal, last = self._journal, self._commands.last
+        self._name = f"{self._node}/{journal.incarnation}"
+        if not journal.members_at(journal.first_index):
+            return  # it has never belonged to a group
+        committed = journal.commit_index
+        if journal.is_founded and (applied > last or not journal.is_overtaken):
+            committed = max(committed, journal.index_showing(max(last, applied)) or 0)
+        self._commands.catch_up(journal, committed)
+        self._join(committed)
+
+    def _join(self, applied: int) -> None:
+        clock_s, random = self._clock.monotonic_s, self._random
+        self._member = Member(self._name, self._journal, applied, clock_s, random, self._timing)
+        for name in sorted(self._reachable):
+            self._member.connected(name)
+
+    def _random(self) -> float:
+        return int.from_bytes(self._ports.random.token_bytes(4), "little") / (1 << 32)
+
+    # --- the `Log` port
+    @override
+    def submit(self, payload: bytes) -> None:
+        """Raises:
+        OverloadedError: too many commands wait already; it wasn't taken.
+        MajorityLostError: there has been no leader for a while; it wasn't taken.
+        """
+        if self._is_leaderless():
+            raise self._majority_lost()
+        self._own.submit(payload, self._clock.monotonic_s())
+        self._wake()
+
+    @override
+    async def run(self, apply: ApplyEntries, refuse: RefusePayloads) -> NoReturn:
+        """Applies submitted commands, or refuses them with CommitUnknownError where that takes too
+        long.
+        """
+        self._apply, self._refuse = apply, refuse
+        self._led_s = self._clock.monotonic_s()
+        await self._stored.write()  # else a restart changes the name that others know by now
+        await self._links.start()
+        self._tasks.spawn_essential(self._tick(), "consensus-clock")
+        self._tasks.spawn_essential(self._stored.remember(), "region-memory")
+        while True:
+            if self._wakeup is None:
+                self._wakeup = self._tasks.promise()
+            await self._wakeup
+            self._wakeup = None
+            await self._step()
+
+    @override
+    async def sync(self) -> None:
+        await self._commands.log.sync()
+
+    @override
+    async def read_barrier(self) -> None:
+        """Raises:
+        MajorityLostError: there has been no leader for a while.
+        """
+        if self._lease.is_valid:
+            return
+        if self._is_leaderless():
+            raise self._majority_lost()
+        promise = self._barriers.wait()
+        self._ask_for_reads()
+        await promise
+
+    @override
+    def replay(self, after: int) -> Iterator[Sequence[LogEntry]]:
+        return self._commands.log.replay(after)
+
+    @override
+    def first_sequence_number(self) -> int:
+        return self._commands.log.first_sequence_number()
+
+    @override
+    def last_sequence_number(self) -> int:
+        return self._commands.last
+
+    @override
+    def observe(self, hlc: int) -> None:
+        """Stamps follow from the log itself."""
+
+    @override
+    def discard_before(self, sequence_number: int) -> None:
+        self._commands.log.discard_before(sequence_number)
+
+    def close(self) -> None:
+        """Gives the files back."""
+        self._links.close()
+        self._stored.close()
+        self._commands.log.close()
+
+    # --- how it is
+    @property
+    def state(self) -> State:
+        """The present role of this node."""
+        member = self._member
+        if member is None:
+            return State.FOUNDING
+        if self._learner.anchor is not None:
+            return State.LEARNER
+        if not member.may_lead:
+            return State.JOINING
+        return State.LEADER if member.is_leader else State.FOLLOWER
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether this node can serve clients: it takes part, and knows the leader."""
+        return self.state in SERVING and self._has_met_leader and not self._is_leaderless()
+
+    def view(self) -> ClusterView:
+        """How this node sees its cluster."""
+        member = self._member
+        leader = "" if self._is_leaderless() else node_of(self._leader or "")
+        behind = {} if member is None else member.behind_entries()
+        if member is not None and self.leads:
+            last = self._commands.last
+            behind |= {
+                node_of(name): last - position
+                for name, position in self._learners.positions.items()
+                if name not in member.members
+            }
+        followed = self._learner.anchor
+        voters = followed.members if followed else () if member is None else member.members
+        roles = {
+            node_of(name): "follower" if name in voters else "learner"
+            for name in (*self._reachable, self._name)
+        }
+        if leader:
+            roles[leader] = "leader"
+        deviations = self._time.deviations
+        views = [
+            MemberView(
+                node,
+                roles.get(node, UNREACHABLE),
+                behind.get(node),
+                node in self.members,
+                round(deviations[node].milliseconds) if node in deviations else None,
+            )
+            for node in sorted(self._nodes)
+        ]
+        trouble = self._trouble or self._catching_up.trouble
+        if not leader:
+            trouble = self._divergence.trouble or trouble
+        term = self._journal.term
+        return ClusterView(self._node, leader, term, self.is_ready, tuple(views), trouble)
+
+    @property
+    def members(self) -> frozenset[str]:
+        """The nodes that vote, as far as this one knows."""
+        return frozenset(map(node_of, self._voters))
+
+    @property
+    def _voters(self) -> frozenset[str]:
+        """The same by their names in consensus."""
+        if self._learner.anchor is not None:
+            return frozenset(self._learner.anchor.members)
+        return frozenset() if self._member is None else self._member.members
+
+    @property
+    def _leader(self) -> str | None:
+        """The leader, as far as this node knows, with the incarnation."""
+        member = self._member
+        if member is None or not member.has_leader:
+            return None
+        votes = self.state in (State.FOLLOWER, State.LEADER)
+        return member.leader if votes or member.is_leader else member.last_leader
+
+    def hand_over(self) -> None:
+        """Has another node lead, if this one does: it is about to stop."""
+        if self._member is not None:
+            self._events.append(self._member.transfer)
+            self._wake()
+
+    @property
+    def leads(self) -> bool:
+        """Whether this node leads, as far as it knows."""
+        return self._member is not None and self._member.is_leader
+
+    def _is_leaderless(self) -> bool:
+        silence_s = self._clock.monotonic_s() - self._led_s
+        return silence_s > self._timing.election_s * _SILENCE_PER_ELECTION
+
+    def _majority_lost(self) -> MajorityLostError:
+        return majority_lost(
+            self._name,
+            self._reachable,
+            self._voters,
+            self._nodes.keys(),
+            self._divergence.trouble or self._trouble or self._catching_up.trouble,
+            is_founded=self._member is not None,
+        )
+
+    # --- the links
+    @override
+    def greeting(self) -> tuple[int, Greeting]:
+        journal = self._journal
+        members = tuple(sorted(journal.members_at(journal.last_index)))
+        has_lost = self._memory.had_data and not members
+        greeting = Greeting(
+            self._name,
+            members,
+            # An earlier Rucket knows by this alone that it isn't to found a cluster.
+            max(self._commands.last, int(has_lost)),
+            self._stored.record_number,
+            self._memory.of(members),
+            has_lost,
+            self._clock.wall_ms(),
+            keeps_leases=True,
+            history=self._divergence.describe(leads=self.leads),
+        )
+        return journal.term, greeting
+
+    @override
+    def greeted(self, greeting: Greeting, asked_s: float | None = None) -> None:
+        self._refuse_too_much()
+        known = dict(greeting.journals).get(self._name, 0)
+        claimed = known if known > self._stored.record_number else 0
+        self._divergence.observe(greeting, claimed)
+        claimed = claimed or self._divergence.claimed_record(greeting.name)
+        is_trusted = self._divergence.is_trusted(greeting.name, self._leader)
+        if claimed and is_trusted:
+            self._known_record = claimed, node_of(greeting.name)
+            self._wake()
+            raise ConnectionLostError("this node is an earlier state of itself")
+        node = node_of(greeting.name)
+        self._greetings[node] = greeting
+        if asked_s is not None and greeting.wall_ms:
+            self._time.answered(node, greeting.wall_ms, asked_s)
+        journals = greeting.journals if is_trusted else ()
+        for name, record_number in ((greeting.name, greeting.record_number), *journals):
+            self._hear_of(name, record_number)
+        self._wake()
+
+    def _hear_of(self, name: str, record_number: int) -> None:
+        """Takes note of how far a voter's journal goes, as another node says."""
+        if name != self._name and self._stored.hear_of(name, record_number):
+            self._is_memory_news = True
+
+    @override
+    def link_up(self, name: str) -> None:
+        self._happens(lambda: self._connected(name))
+
+    @override
+    def link_down(self, name: str) -> None:
+        self._divergence.link_lost(name)
+        self._happens(lambda: self._disconnected(name))
+
+    @override
+    def received(self, name: str, term: int, message: Message) -> None:
+        self._refuse_too_much()
+        if self._is_of_reads_alone(name, term, message):
+            self._receive(name, term, message)
+        else:
+            self._happens(lambda: self._receive(name, term, message))
+
+    def _is_of_reads_alone(self, name: str, term: int, message: Message) -> bool:
+        """Whether a message changes nothing that has to be durable: then it needn't wait for the
+        next step, while the present one waits for the disk.
+        """
+        match message:
+            case AskPosition():
+                return self._member is not None and self._member.answers_at_once(name, term)
+            case Position(_, index):
+                return index > 0
+            case _:
+                return False
+
+    def _refuse_too_much(self) -> None:
+        """A node whose disk is full, or slow, gets more messages than it can handle."""
+        if len(self._events) > TOLD_MAX:
+            raise ConnectionLostError("this node is behind with the messages of others")
+
+    def _happens(self, event: Callable[[], None]) -> None:
+        """Has something dealt with in the next step, in the order in which it came."""
+        self._events.append(event)
+        self._wake()
+
+    def _connected(self, name: str) -> None:
+        if name in self._divergence.excluded:
+            return
+        self._reachable.add(name)
+        self._electorate.found(name)
+        self._own.connection_lost(name)  # what went by the one before may not have arrived
+        if self._member is not None:
+            self._member.connected(name)
+
+    def _disconnected(self, name: str) -> None:
+        self._reachable.discard(name)
+        self._learners.lost(name)
+        self._time.forget(node_of(name))
+        self._electorate.lost(name)
+        self._catching_up.connection_lost()
+        self._barriers.answered(self._barriers.number, 0)
+        if self._member is not None:
+            self._member.disconnected(name)
+
+    def _receive(self, name: str, term: int, message: Message) -> None:
+        member = self._member
+        if member is None or name in self._divergence.excluded:
+            return
+        if isinstance(message, Pledge):
+            self._hear_of(name, message.record_number)
+        match message:
+            case Forward():
+                if member.is_leader and term == self._journal.term:
+                    self._taken.take(term, name, message)
+            case AskPosition(number, wants_lease):
+                member.read(
+                    lambda index: self._tell_position(
+                        member, name, number, index, wants_lease=wants_lease
+                    ),
+                    name,
+                    term,
+                )
+            case Position(number, index, has_lease):
+                self._hear_position(member, number, index, has_lease=has_lease)
+                if index:
+                    self._ask_for_reads()
+            case Fetch():
+                self._learners.fetches(name)
+                self._tasks.spawn(self._catching_up.answer(name, message), "answer-fetch")
+            case FetchCheckpoint():
+                answering = self._catching_up.answer_with_piece(name, message)
+                self._tasks.spawn(answering, "answer-fetch")
+            case Fetched() | CheckpointPiece():
+                self._catching_up.answered(name, message)
+            case Behind():
+                member.heard_leader(name, term)
+                self._learner.stop()  # it votes from now on
+                self._fetch(name)
+            case Leads():
+                if term >= self._journal.term:
+                    self._hear_without_vote(member, name, term, message)
+            case Follows(sequence_number) if name in self._reachable:
+                # What comes later than the loss of a link doesn't say that the node is there.
+                self._learners.follows(name, sequence_number)
+            case AppendEntries() if term >= self._journal.term and self._journal.is_founded:
+                self._learner.stop()  # it votes again, or still
+                member.receive(name, term, message)
+            case _:
+                member.receive(name, term, message)
+
+    @override
+    def send(self, name: str, message: Message) -> None:
+        if name in self._divergence.excluded:
+            return
+        if isinstance(message, Pledge):
+            message = replace(message, record_number=self._stored.record_number)
+        self._links.send(name, self._journal.term, message)
+
+    # --- a step
+    async def _tick(self) -> NoReturn:
+        while True:
+            await self._tasks.sleep(_TICK_S)
+            self._wake()
+
+    def _wake(self) -> None:
+        if self._wakeup is None:
+            self._wakeup = self._tasks.promise()
+        self._wakeup.set_result(None)
+
+    async def _step(self) -> None:
+        await self._act_on_histories()
+        events, self._events = self._events, []
+        for event in events:
+            event()
+        self._give_up_late()
+        member = self._member
+        if member is None:
+            await self._found_in_time()
+            return
+        if (reached := await self._catching_up.step()) is not None:
+            await self._go_on_from(member, reached)
+        await self._take_told()
+        member = self._member
+        assert member is not None, "it has joined"
+        self._speak_to_leader(member)
+        command = self._next_batch(member)
+        messages = member.begin(command)
+        self._lease.adjust(member)  # before others hear of what this node has now
+        for name, message in messages:
+            self.send(name, message)
+        await self._stored.write()
+        messages, entries = member.finish()
+        for name, message in messages:
+            self.send(name, message)
+        for entry in entries:
+            await self._take_committed(self._commands.of_entry(self._journal, entry))
+            member.applied = entry.index
+        member.step_down_if_removed()
+        if self._journal.is_overtaken:
+            is_behind = self._journal.sequence_number_at(member.applied) < self._commands.last
+            self._journal.overtake(is_so=is_behind)
+        self._lease.adjust(member)
+        member.answer_reads()
+        followed = 0 if self._learner.anchor is None else self._learner.anchor.index
+        self._barriers.applied(max(member.applied, followed))
+        if member.has_leader:
+            self._led_s, self._has_met_leader = self._clock.monotonic_s(), True
+        elif self._is_leaderless():
+            self._barriers.fail(self._majority_lost())
+            self._ask_anybody(member)
+        if member.is_leader:
+            self._learner.anchor = None
+            self._pass_on_memory()
+        self._review_leadership(member)
+        if member.is_leader and member.is_settled:
+            self._divergence.reject_diverged(member)
+            self._tell_learners(member)
+            self._electorate.adjust(
+                member, self._reachable, self._learners.positions, self._greetings, self._nodes
+            )
+        await self._stored.let_go(member.applied, self._commands.log.synced_sequence_number)
+
+    async def _act_on_histories(self) -> None:
+        """Disconnect the peers that have a different history.
+
+        Raises:
+            EarlierStateError: this node was restored from a snapshot, and restarts without a vote.
+            DivergedHistoryError: the majority has a different history.
+        """
+        if self._known_record[0]:
+            await self._stored.end_as_earlier_state(self._node, *self._known_record)
+        if not self._divergence.excluded:
+            return
+        for name in sorted(self._reachable & self._divergence.excluded):
+            self._disconnected(name)
+        if self._is_leaderless():
+            self._divergence.stop_if_rejected()
+
+    def _give_up_late(self) -> None:
+        late = self._own.give_up(self._clock.monotonic_s())
+        if late:
+            assert self._refuse is not None, "it runs"
+            reason = f"{len(late)} commands have waited for the cluster for {WAITING_S_MAX:.0f} s"
+            self._refuse(late, CommitUnknownError(reason))
+
+    def _next_batch(self, member: Member) -> bytes | None:
+        """Return the leader's next entry, if there is one.
+
+        A batch, which may be empty, follows each election and each change of the voters. It gives
+        the term a fingerprint, and makes every voter store that the change is committed.
+        """
+        if not member.is_leader:
+            return None
+        term = self._journal.term
+        payloads = (
+            self._taken.next_batch(term, _BATCH_COUNT_MAX, _BATCH_SIZE_BYTES_MAX)
+            if self._taken
+            else []
+        )
+        if not payloads and self._announced == (term, member.members):
+            return None
+        self._announced = term, member.members
+        if self._taken:
+            self._wake()
+        return encode_batch(self._time.wall_ms() << LOGICAL_BITS, payloads)
+
+    async def _take_committed(
+        self, entries: list[LogEntry], *, are_in_journal: bool = True
+    ) -> None:
+        """Puts commands down and applies them. What the journal hasn't has to be durable first."""
+        if not entries:
+            return
+        await once_there_is_room(self._tasks, lambda: self._commands.log.take_over(entries))
+        if not are_in_journal:
+            await self._commands.log.sync()
+        self._commands.tip = tip_of(entries[-1])
+        self._learners.committed(entries)
+        assert self._apply is not None, "it runs"
+        pause = self._apply(entries)
+        self._own.applied(entries)
+        if pause is not None:
+            await pause
+
+    def _speak_to_leader(self, member: Member) -> None:
+        """Sends proposals, and asks the leader for waiting readers."""
+        leader = self._leader
+        if leader is None or (leader != self._name and leader not in self._reachable):
+            return
+        followed = self._learner.anchor
+        if member.is_settled if followed is None else followed.term == self._journal.term:
+            for message in self._own.for_leader(self._journal.term, leader):
+                if leader == self._name:
+                    self._taken.take(self._journal.term, leader, message)
+                else:
+                    self.send(leader, message)
+        if leader != self._name:
+            self._ask_for_reads()
+        elif self._barriers.has_question(self._clock.monotonic_s()):
+            number = self._barriers.number
+            has_lease = self._lease.is_wanted(member) and self._all_keep_leases()
+            member.read(
+                lambda index: self._hear_position(
+                    member, number, index, has_lease=has_lease and index is not None
+                )
+            )
+
+    def _ask_for_reads(self) -> None:
+        """Asks the leader for waiting readers, where that is another node. A leader itself
+        does so in its next step: what it sends is a sign of life, which a node whose disk hangs
+        must not give.
+        """
+        leader = self._leader
+        if leader == self._name:
+            self._wake()
+        elif leader in self._reachable and self._barriers.has_question(self._clock.monotonic_s()):
+            assert self._member is not None, "it knows the leader"
+            self.send(
+                leader, AskPosition(self._barriers.number, self._lease.is_wanted(self._member))
+            )
+
+    def _tell_position(
+        self, member: Member, name: str, number: int, index: int | None, *, wants_lease: bool
+    ) -> None:
+        """Answers another node's question."""
+        if not self._divergence.may_read(name):
+            index = None
+        may_have_lease = bool(index) and wants_lease and self._all_keep_leases()
+        has_lease = may_have_lease and member.grant_lease(name)
+        self.send(name, Position(number, index or 0, has_lease))
+
+    def _hear_position(
+        self, member: Member, number: int, index: int | None, *, has_lease: bool
+    ) -> None:
+        """Wakes the readers that this node has asked for."""
+        if has_lease and number == self._barriers.number:
+            self._lease.begin(member)
+        self._barriers.answered(number, index or 0)
+
+    def _all_keep_leases(self) -> bool:
+        """Whether each other voter runs a release that knows of read leases."""
+        greetings = [self._greetings.get(name) for name in self.members - {self._node}]
+        return all(greeting is not None and greeting.keeps_leases for greeting in greetings)
+
+    # --- what voters have to remember
+    def _review_leadership(self, member: Member) -> None:
+        """Transfers leadership if this node's clock is wrong, or if this node is marked out.
+
+        A running node is out when all of its devices have failed. Re-encoding runs on the leader,
+        and needs a device there.
+        """
+        now_s = self._clock.monotonic_s()
+        if now_s - self._compared_s < ASK_EVERY_S:
+            return
+        self._compared_s = now_s
+        self._links.greet(sorted(self.members - {self._node}))
+        self._time.judge(self.members)
+        out = {name for name, node in self._nodes.items() if node.is_out}
+        member.is_reluctant = self._time.is_wrong or self._node in out
+        if member.is_leader and member.is_reluctant:
+            deviations = self._time.deviations
+            right = {
+                name
+                for name in member.members & self._reachable
+                if (known := deviations.get(node_of(name))) is not None and not known.is_wrong
+            }
+            healthy = {name for name in right if node_of(name) not in out}
+            member.transfer(healthy or (right if self._time.is_wrong else set()))
+
+    def _pass_on_memory(self) -> None:
+        """Has all hear how far the journals of voters go. A node that comes back may meet one first
+        that has heard nothing of it for long.
+        """
+        now_s = self._clock.monotonic_s()
+        if self._is_memory_news and now_s - self._greeted_s > _PASS_ON_S:
+            self._is_memory_news, self._greeted_s = False, now_s
+            self._links.greet()
+
+    # --- becoming a group, and staying one
+    async def _found_in_time(self) -> None:
+        """Has a node without a group wait for one, or make one once all can be reached."""
+        now_s = self._clock.monotonic_s()
+        if now_s - self._greeted_s > _GREET_AGAIN_S:
+            self._greeted_s = now_s
+            self._links.greet()
+        _, own = self.greeting()
+        seen = [self._greetings.get(node_of(name)) for name in self._reachable]
+        greetings = [own, *(greeting for greeting in seen if greeting is not None)]
+        members = next((each.members for each in greetings if each.members), None)
+        if members is not None:
+            self._journal.restart_behind(Anchor(0, 0, self._commands.last, members))
+        else:
+            founder, self._trouble = choose_founder(greetings, len(self._nodes))
+            if founder != self._name:
+                return
+            others = sorted(each.name for each in greetings if each.name != founder)
+            voters = sorted([founder, *others][: wanted_count(len(greetings))])
+            self._journal.restart_behind(Anchor(1, 0, self._commands.last, tuple(voters)))
+        self._trouble = ""
+        await self._stored.write()
+        self._join(self._journal.first_index)
+        self._links.greet()
+        _logger.info("this node belongs to a cluster of %s", ", ".join(sorted(self._nodes)))
+
+    # --- nodes without a vote
+    def _tell_learners(self, member: Member) -> None:
+        """Says what is committed, when that has changed, and now and then."""
+        names = sorted(self._reachable - member.members)
+        anchor, now_s = self._journal.anchor_at(member.applied), self._clock.monotonic_s()
+        hlc = self._commands.last_hlc
+        for name, news in self._learners.news(names, anchor, hlc, now_s).items():
+            self.send(name, news)
+
+    def _hear_without_vote(self, member: Member, name: str, term: int, leads: Leads) -> None:
+        """The leader says what is committed, to a node that isn't to vote."""
+        anchor = leads.anchor
+        if self._name in anchor.members:
+            return  # it is about to
+        member.heard_leader(name, term)
+        if self._journal.is_founded and anchor.index <= member.applied:  # it did vote
+            if self._journal.term_at(anchor.index) not in (None, anchor.term):
+                self._catching_up.complain(
+                    "its journal is that of another cluster, or of this one before it was "
+                    f"recovered: {HOW_TO_FILL}"
+                )
+                return
+            if anchor.index < member.applied:
+                return
+        self._learner.hear(name, leads)
+
+    async def _take_told(self) -> None:
+        """Applies what the leader has told this node of, without a vote; fetches what it lacks."""
+        told = self._learner.take(self._commands.last, self._commands.last_hlc)
+        if told is None:
+            return
+        if told.lacks_some:
+            self._fetch(told.teller)
+        if told.commands:
+            await self.take_over(told.commands)
+        if told.anchor is not None:
+            await self._follow(told.leader, told.anchor)
+        elif self._learner.is_compared:
+            self.send(told.leader, Follows(self._commands.last))
+
+    async def _follow(self, name: str, anchor: Anchor) -> None:
+        """Goes on without a vote from an entry up to which this node has all commands.
+
+        A node that did vote keeps its journal until then: what it has confirmed may be nowhere
+        else. An entry that no leader has committed may stay behind; the first one of the next
+        leader is enough, for it has all that is committed (§5.4).
+        """
+        self._learner.follow(anchor)
+        journal = self._journal
+        if journal.is_founded and (anchor.term, anchor.index) >= journal.last_position:
+            await self._commands.log.sync()
+            journal.restart_behind(Anchor(0, 0, self._commands.last, anchor.members))
+            self._join(0)
+            assert self._member is not None, "it has joined"
+            self._member.heard_leader(name, journal.term)
+        self.send(name, Follows(self._commands.last))
+
+    # --- catching up
+    def _fetch(self, name: str) -> None:
+        """Asks another node for commands that this one lacks."""
+        if name in self._reachable:
+            self._catching_up.ask(name)
+
+    def _ask_anybody(self, member: Member) -> None:
+        """Asks those that have more commands, one after the other, for what this node lacks: the
+        one that leads may have come to the cluster since, and this node learns of it by them.
+
+        A node with a pending change of the voters also asks voters that are level with it. They
+        may know that the change is committed, and the election may need the new voter.
+        """
+        now_s, (asked_s, count) = self._clock.monotonic_s(), self._asked
+        if now_s - asked_s < _ASK_ANYBODY_S:
+            return
+        self._asked = now_s, count + 1
+        greetings = [self._greetings.get(node_of(name)) for name in sorted(self._reachable)]
+        last = self._commands.last
+        ahead = [each.name for each in greetings if each and each.sequence_number > last]
+        if member.has_pending_change:
+            ahead += [
+                each.name
+                for each in greetings
+                if each and each.sequence_number == last and each.name in each.members
+            ]
+        if ahead:
+            self._fetch(ahead[count % len(ahead)])
+
+    async def _go_on_from(self, member: Member, reached: Reached) -> None:
+        """Votes, or follows, from a place on up to which nothing lacks any more."""
+        anchor, name = reached
+        if self._name in anchor.members:
+            self._learner.anchor = None
+            if anchor.index > member.applied:
+                _logger.info("this node has caught up: %d commands", anchor.sequence_number)
+            member.install(anchor)
+        else:
+            await self._follow(name, anchor)
+
+    @override
+    async def overtake_journal(self) -> None:
+        self._journal.overtake(is_so=True)
+        await self._stored.write()
+
+    @override
+    async def take_over(self, entries: list[LogEntry]) -> None:
+        await self.overtake_journal()
+        await self._take_committed(entries, are_in_journal=False)
+        self._learner.is_compared = True
+
+    @override
+    def applied(self) -> tuple[Journal, int]:
+        assert self._member is not None, "it was asked"
+        return self._journal, self._member.applied

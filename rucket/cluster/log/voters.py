@@ -1,0 +1,215 @@
+"""Voters: 3 of 3 or 4 nodes, 5 of 5 or more. Pure.
+
+A learner follows all the same, and takes the place of a voter that leaves, is lost or comes back
+without what it had promised. The leader makes one change after the other (Ongaro's thesis, 2014,
+§4.1), and takes no node in that would first have to catch up (§4.2.1). No voter is removed if
+the leader would then have no reachable majority.
+
+The order of a replacement depends on the old voter. A working voter is removed after its
+replacement is added, because its vote still helps. A lost voter is removed first. Otherwise it
+would raise the quorum from two to three, and one more failure would stop the cluster.
+
+Voters are spread over failure domains as evenly as can be: where there are three zones, one that is
+lost takes no majority with it.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from rucket.cluster.log.links import node_of
+from rucket.cluster.placement import Rule, failure_domains
+from rucket.model.errors import MajorityLostError
+from rucket.model.records import NodeState
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Mapping, Sequence
+    from collections.abc import Set as AbstractSet
+
+    from rucket.model.records import ClusterNode
+
+VOTER_COUNTS: Final = (5, 3)
+ADD: Final = "add"
+REMOVE: Final = "rem"
+HAND_OVER: Final = "hand over"
+
+
+@dataclass(frozen=True, slots=True)
+class VotersSeen:
+    """The voters and nodes that a leader knows. Names have the incarnation, but for those of
+    `nodes`.
+
+    Attributes:
+        voters: all, itself included.
+        ready: the learners that can be reached, and have what is committed.
+        in_reach: voters that answer and have what is committed, itself included.
+        silent: voters that haven't been reached for long.
+        names: under which nodes take part now, by node: one that has lost its journal comes back
+            under a new name.
+    """
+
+    own: str
+    voters: Collection[str]
+    ready: Collection[str]
+    in_reach: Collection[str]
+    silent: Collection[str]
+    names: Mapping[str, str]
+    nodes: Mapping[str, ClusterNode]
+
+
+def wanted_count(node_count: int) -> int:
+    """How many of so many nodes vote."""
+    return next((count for count in VOTER_COUNTS if count <= node_count), min(VOTER_COUNTS))
+
+
+def _crowding(names: Iterable[str], nodes: Mapping[str, ClusterNode]) -> list[int]:
+    """How unevenly some voters are spread, by level, the largest failure domains first."""
+    paths = [
+        failure_domains(nodes[node_of(name)], Rule.REGION_AWARE)
+        for name in names
+        if node_of(name) in nodes
+    ]
+    levels = zip(*paths, strict=True)
+    return [sum(count * count for count in Counter(level).values()) for level in levels]
+
+
+def next_change(seen: VotersSeen) -> tuple[str, str] | None:
+    """The next change, and its node; None if all is as it should be, or has to wait."""
+    eligible = {
+        name
+        for name, node in seen.nodes.items()
+        if node.state is NodeState.MEMBER and node.may_vote
+    }
+    ready = sorted(name for name in seen.ready if node_of(name) in eligible)
+    # A node that was added and has never been started says nothing of how many there are.
+    present = {node_of(name) for name in (*seen.voters, *ready)}
+    count = wanted_count(len(eligible & present))
+
+    def fitness(name: str) -> tuple[bool, bool, bool]:
+        node = node_of(name)
+        successor = seen.names.get(node, name)
+        is_succeeded = successor != name and (successor in ready or successor in seen.voters)
+        return node in eligible, not is_succeeded, name not in seen.silent
+
+    others = sorted((name for name in seen.voters if name != seen.own), reverse=True)
+    unfit = sorted((name for name in others if not all(fitness(name))), key=fitness)
+    is_own_fit = node_of(seen.own) in eligible
+    fit_count = len(others) - len(unfit) + is_own_fit
+    if len(seen.voters) <= count:
+        if not ready:
+            return None
+        if fit_count == count:
+            return _exchange(seen, others, ready)
+        return _promote(seen, unfit, ready)
+    if not is_own_fit and not unfit:
+        return HAND_OVER, seen.own  # no voter removes itself
+    # Of those that are fit, one that is away goes first, then one with others beside it, then the
+    # last by name.
+    fit = sorted(
+        (name for name in others if name not in unfit),
+        key=lambda name: (
+            name in seen.in_reach,
+            _crowding(set(seen.voters) - {name, *unfit}, seen.nodes),
+        ),
+    )
+    for name in (*unfit, *(fit if fit_count > count else ())):
+        if _can_do_without(seen, name):
+            return REMOVE, name
+    return None
+
+
+def _promote(
+    seen: VotersSeen, unfit: Sequence[str], ready: Sequence[str]
+) -> tuple[str, str] | None:
+    """Return the next step towards adding one of the `ready` learners."""
+    lost = _lost_voters(seen, unfit)
+    for name in lost:
+        if _can_do_without(seen, name):
+            return REMOVE, name
+    if any(name not in seen.in_reach for name in lost):
+        return None  # The other voters have yet to respond.
+    voting = {node_of(name) for name in seen.voters}
+    stay = set(seen.voters) - set(unfit)
+
+    def merit(name: str) -> tuple[bool, list[int], str]:
+        return node_of(name) not in voting, _crowding({*stay, name}, seen.nodes), name
+
+    return ADD, min(ready, key=merit)
+
+
+def _can_do_without(seen: VotersSeen, name: str) -> bool:
+    """Return whether a majority of the other voters is reachable."""
+    left = set(seen.voters) - {name}
+    return len(left.intersection(seen.in_reach)) * 2 > len(left)
+
+
+def _lost_voters(seen: VotersSeen, unfit: Sequence[str]) -> list[str]:
+    """Return the voters that are not expected to vote again. Two voters always remain."""
+
+    def is_lost(name: str) -> bool:
+        node = seen.nodes.get(node_of(name))
+        is_replaced = seen.names.get(node_of(name), name) != name
+        return node is None or node.state is NodeState.GONE or is_replaced or name in seen.silent
+
+    return [] if len(seen.voters) < min(VOTER_COUNTS) else list(filter(is_lost, unfit))
+
+
+def _exchange(
+    seen: VotersSeen, others: Sequence[str], ready: Sequence[str]
+) -> tuple[str, str] | None:
+    """Adds a node in whose place another one has too many beside it; that one is removed next."""
+    voters = set(seen.voters)
+    exchanges = [
+        (_crowding({*voters - {name}, successor}, seen.nodes), successor)
+        for name in others
+        for successor in ready
+    ]
+    crowding, successor = min(exchanges, default=([], ""))
+    return (ADD, successor) if successor and crowding < _crowding(voters, seen.nodes) else None
+
+
+def _how_to_regain_quorum(voters: AbstractSet[str], here: AbstractSet[str]) -> str:
+    absent, running = set(map(node_of, voters - here)), set(map(node_of, here))
+    advice = ""
+    if emptied := sorted((absent & running) - set(map(node_of, voters & here))):
+        advice += (
+            f". {' and '.join(emptied)} came back without the Raft log and cannot vote until a "
+            "leader has promoted the node again"
+        )
+    if down := sorted(absent - running):
+        return f"{advice}. Start {' or '.join(down)} with its data, or check the network"
+    return f"{advice}. See “When a majority is lost for good” in cluster.md"
+
+
+def majority_lost(
+    own: str,
+    reachable: Collection[str],
+    voters: AbstractSet[str],
+    nodes: AbstractSet[str],
+    trouble: str,
+    *,
+    is_founded: bool,
+) -> MajorityLostError:
+    """The error of a cluster without a leader, with the reason.
+
+    Args:
+        own: this node's name in consensus.
+        voters: those of all that vote; empty where that isn't known.
+        trouble: what is known to keep this node from going on.
+    """
+    here = {*reachable, own}
+    if not voters:
+        voters, here = nodes, set(map(node_of, here))
+    count = len(voters & here)
+    needed = f"{len(voters) // 2 + 1} needed"
+    if count > len(voters) // 2:
+        needed = "and haven't agreed on one yet"
+    elif is_founded:
+        needed += _how_to_regain_quorum(voters, here)
+    if not is_founded:
+        missing = ", ".join(sorted(nodes - set(map(node_of, here)))) or node_of(own)
+        needed = f"and a cluster begins with all of them: see the logs of {missing}"
+    reason = trouble or f"{count} of {len(voters)} voters can be reached, {needed}"
+    return MajorityLostError(f"the cluster has no leader: {reason}")

@@ -1,0 +1,93 @@
+"""``[cluster.ec2]``: the API that knows the machines of a cloud, for ``discover = "ec2:…"``."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from pathlib import Path
+from typing import Final, Self
+
+from pydantic import Field, SecretStr, field_validator, model_validator
+
+from rucket.config.endpoints import read_secret_file, read_server_url, tls_for
+from rucket.config.section import Section
+from rucket.net.ec2_members import Ec2Question, Sign
+from rucket.net.metadata_addresses import is_metadata_address
+from rucket.runtime.system import SystemClock
+from rucket.wire.sigv4.canonical_request import SignedRequest
+from rucket.wire.sigv4.signer import SigningCredentials, sign_headers
+
+_ACCESS_KEY: Final = re.compile(r"[A-Za-z0-9_.-]{3,128}")
+_URL_ADVICE: Final = (
+    "a URL such as https://ec2.eu-central-1.amazonaws.com, without user name and query; a cloud's "
+    "metadata service isn't asked"
+)
+_NO_BODY: Final = hashlib.sha256(b"").hexdigest()
+
+
+class Ec2Settings(Section):
+    """``[cluster.ec2]``; obeyed by the supervisor and the maintenance process.
+
+    Attributes:
+        url: URL of EC2's API, such as ``https://ec2.eu-central-1.amazonaws.com``, or of one like
+            it. A cloud's metadata service is never asked.
+        region: region that requests are signed for.
+        access_key: access key of a user who may do ``ec2:DescribeInstances``, and needs nothing
+            else.
+        secret_key: secret key of that user.
+        secret_key_file: file with the secret key instead.
+        ca_file: certificate authorities (PEM) for the API's certificate, in place of the system's.
+        name_tag: tag with the node's name. Default: the first part of the instance's private host
+            name.
+        port: port of the nodes for metadata; the one above it is for blobs.
+    """
+
+    url: str = ""
+    region: str = "us-east-1"
+    access_key: str = ""
+    secret_key: SecretStr = SecretStr("")
+    secret_key_file: Path | None = None
+    ca_file: Path | None = None
+    name_tag: str = ""
+    port: int = Field(default=9002, ge=1, le=65534)
+
+    @field_validator("url")
+    @classmethod
+    def _check_url(cls, url: str) -> str:
+        if url:
+            parts = read_server_url(url, _URL_ADVICE)
+            if is_metadata_address(parts.hostname or ""):
+                raise ValueError(_URL_ADVICE)
+        return url
+
+    @model_validator(mode="after")
+    def _check(self) -> Self:
+        if not self.url:
+            return self
+        if _ACCESS_KEY.fullmatch(self.access_key) is None:
+            raise ValueError("url needs an access_key, and the secret that belongs to it")
+        if bool(self.secret_key.get_secret_value()) == (self.secret_key_file is not None):
+            raise ValueError("url needs a secret_key or a secret_key_file, one of them")
+        return self
+
+    def question(self, tag: str, value: str) -> Ec2Question:
+        """The query for the instances with a tag.
+
+        Raises:
+            ConfigurationError: a file can't be used.
+        """
+        tls = tls_for(self.url, self.ca_file, "cluster.ec2.ca_file:")
+        return Ec2Question(self.url, tag, value, self.name_tag, self.port, self._signer(), tls)
+
+    def _signer(self) -> Sign:
+        secret = self.secret_key.get_secret_value()
+        if self.secret_key_file is not None:
+            setting = "cluster.ec2.secret_key_file"
+            secret = read_secret_file(self.secret_key_file, setting, "secret")
+        credentials = SigningCredentials(self.access_key, secret, self.region, "ec2")
+
+        def sign(host: str, path: str, query: str) -> dict[str, str]:
+            request = SignedRequest("GET", path.encode(), query.encode(), {"host": host})
+            return sign_headers(request, credentials, SystemClock().wall_ms(), _NO_BODY)
+
+        return sign

@@ -1,0 +1,170 @@
+"""``[storage.encryption]``: whether new objects are encrypted, and under which master key.
+
+Keys come from the configuration (better from the environment), or from a file of their own that
+only its owner and its group can read. They stay in the memory of the server's processes.
+"""
+
+from __future__ import annotations
+
+import re
+import stat
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, Self
+
+from pydantic import Field, SecretStr, field_validator, model_validator
+
+from rucket.config.section import Section
+from rucket.config.text_files import read_text
+from rucket.config.vault import VaultSettings
+from rucket.model.errors import ConfigurationError
+from rucket.service.encryption.key_ring import KeyRing, MasterKey
+from rucket.service.encryption.key_services import KeyServices
+from rucket.service.encryption.named_keys import NamedKeys
+
+if TYPE_CHECKING:
+    from rucket.ports.key_service import KeyService
+    from rucket.ports.random import Random
+
+KEY_FILE_SIZE_BYTES_MAX: Final = 64 * 1024
+_MASTER_KEY: Final = re.compile(r"[0-9a-fA-F]{64}")
+_KMS_KEY_NAME: Final = re.compile(r"[A-Za-z0-9_/-]{1,256}")
+# Its group may read it: Kubernetes mounts secrets so for a user of the pod's own (fsGroup).
+_OTHERS: Final = stat.S_IWGRP | stat.S_IXGRP | stat.S_IRWXO
+
+
+class EncryptionSettings(Section):
+    """``[storage.encryption]``; obeyed by every gateway process, and by maintenance, which brings
+    data keys from previous master keys under the active one. The supervisor reads the file.
+
+    Attributes:
+        enabled: every new object is encrypted. Otherwise only on request
+            (``x-amz-server-side-encryption: AES256``), if there is a master key.
+        master_key: master key, 64 hexadecimal digits, which encrypts the keys of new objects.
+        previous_keys: earlier master keys, for objects that a key rotation hasn't reached yet.
+        key_file: file with the master keys instead, one on each line, the active one first; only
+            its owner and group may read it.
+        kms_keys: KMS keys that clients can name (``aws:kms``), each a name, a colon and 64
+            hexadecimal digits; the first is the default. They are never rotated: keep them.
+        vault: an outside service for such keys; those in `kms_keys` stay there beside them.
+        customer_keys_without_tls: clients may send keys of their own (SSE-C) over plain HTTP, where
+            others can read them; for tests, or behind a proxy that ends TLS.
+    """
+
+    enabled: bool = False
+    master_key: SecretStr | None = None
+    previous_keys: tuple[SecretStr, ...] = ()
+    key_file: Path | None = None
+    kms_keys: tuple[SecretStr, ...] = ()
+    vault: VaultSettings = Field(default_factory=VaultSettings)
+    customer_keys_without_tls: bool = False
+
+    @field_validator("kms_keys")
+    @classmethod
+    def _check_kms_keys(cls, keys: tuple[SecretStr, ...]) -> tuple[SecretStr, ...]:
+        names = []
+        for key in keys:
+            name, _, digits = key.get_secret_value().rpartition(":")
+            if _KMS_KEY_NAME.fullmatch(name) is None or _MASTER_KEY.fullmatch(digits) is None:
+                raise ValueError(
+                    "a KMS key is a name of letters, digits and -_/ then a colon and 64 "
+                    "hexadecimal digits (openssl rand -hex 32)"
+                )
+            names.append(name)
+        if len(set(names)) < len(names):
+            raise ValueError("two KMS keys have the same name")
+        return keys
+
+    @field_validator("master_key")
+    @classmethod
+    def _check_master_key(cls, key: SecretStr | None) -> SecretStr | None:
+        return None if key is None else _checked(key)
+
+    @field_validator("previous_keys")
+    @classmethod
+    def _check_previous_keys(cls, keys: tuple[SecretStr, ...]) -> tuple[SecretStr, ...]:
+        return tuple(_checked(key) for key in keys)
+
+    @model_validator(mode="after")
+    def _check(self) -> Self:
+        if {key.get_secret_value().rpartition(":")[0] for key in self.kms_keys} & {
+            *self.vault.keys
+        }:
+            raise ValueError("a key of vault has the name of one in kms_keys")
+        if self.key_file is not None and (self.master_key is not None or self.previous_keys):
+            raise ValueError("key_file takes the place of master_key and previous_keys: set one")
+        if self.master_key is None and self.key_file is None:
+            if self.previous_keys:
+                raise ValueError("previous_keys need a master_key that takes their place")
+            if self.enabled:
+                raise ValueError(
+                    "enabled needs a master_key (openssl rand -hex 32) or a key_file; "
+                    "keep a copy: without it nothing can be read"
+                )
+        return self
+
+    def with_key_file(self) -> EncryptionSettings:
+        """The same with the keys that the file holds in its place.
+
+        Raises:
+            ConfigurationError: it can't be read, others can read it too, or it holds no keys.
+        """
+        if self.key_file is None:
+            return self
+        keys = _read_key_file(self.key_file)
+        previous_keys = tuple(SecretStr(key) for key in keys[1:])
+        changes = {
+            "key_file": None,
+            "master_key": SecretStr(keys[0]),
+            "previous_keys": previous_keys,
+        }
+        return self.model_copy(update=changes)
+
+    def key_service(self, random: Random) -> KeyService | None:
+        """The service that seals keys for SSE-KMS; None if there is none."""
+        named = (key.get_secret_value().rpartition(":") for key in self.kms_keys)
+        keys = {name: bytes.fromhex(digits) for name, _, digits in named}
+        vault = self.vault.key_service()
+        if vault is not None:
+            return KeyServices([vault, NamedKeys(keys, random)])
+        return NamedKeys(keys, random) if keys else None
+
+    def key_ring(self) -> KeyRing | None:
+        """The keys; None if there are none. The file has been read."""
+        assert self.key_file is None, "the supervisor reads it before it starts anybody"
+        if self.master_key is None:
+            return None
+        return KeyRing(
+            _master_key(self.master_key), tuple(_master_key(key) for key in self.previous_keys)
+        )
+
+
+def _checked(key: SecretStr) -> SecretStr:
+    if _MASTER_KEY.fullmatch(key.get_secret_value()) is None:
+        raise ValueError("a master key is 64 hexadecimal digits (openssl rand -hex 32)")
+    return key
+
+
+def _master_key(key: SecretStr) -> MasterKey:
+    return MasterKey(bytes.fromhex(key.get_secret_value()))
+
+
+def _read_key_file(path: Path) -> list[str]:
+    try:
+        text = read_text(path, size_bytes_max=KEY_FILE_SIZE_BYTES_MAX)
+        mode = path.stat().st_mode
+    except (ConfigurationError, OSError) as error:
+        raise ConfigurationError(f"storage.encryption.key_file: {error}") from error
+    if mode & _OTHERS:
+        raise ConfigurationError(
+            f"storage.encryption.key_file: {path} has mode {stat.S_IMODE(mode):04o}: only its "
+            "owner may write it, and only its owner and group may read it (chmod 600; defaultMode: "
+            "0400 for a secret of Kubernetes)"
+        )
+    lines = [line.partition("#")[0].strip() for line in text.splitlines()]
+    keys = [line for line in lines if line]
+    if not keys or not all(map(_MASTER_KEY.fullmatch, keys)):
+        raise ConfigurationError(
+            f"storage.encryption.key_file: {path} holds one key a line, the active one first; "
+            "a key is 64 hexadecimal digits (openssl rand -hex 32), # begins a comment"
+        )
+    return keys

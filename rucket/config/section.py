@@ -1,0 +1,73 @@
+"""The common base of the tables of the configuration."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Annotated, Any, Final
+
+from pydantic import AfterValidator, BaseModel, ConfigDict, SecretStr, model_validator
+
+from rucket.config.units import amount
+from rucket.model.bind_address import parse_bind_address
+from rucket.net.member_identity import NO_PEER_KEY
+
+_SECRET_LENGTH_MIN: Final = 32
+_PEER_KEY_COUNT_MAX: Final = 4
+
+
+class Section(BaseModel):
+    """A table of the configuration file: unknown keys are refused, values don't change. Sizes and
+    durations may have units.
+    """
+
+    model_config = ConfigDict(
+        extra="forbid", frozen=True, validate_default=True, hide_input_in_errors=True
+    )
+
+    @model_validator(mode="before")
+    @classmethod
+    def _read_units(cls, values: Any) -> Any:
+        if not isinstance(values, Mapping):
+            return values
+        return {name: amount(str(name), value) for name, value in values.items()}
+
+
+def _check_length(secret: SecretStr) -> SecretStr:
+    if len(secret) < _SECRET_LENGTH_MIN:
+        raise ValueError(
+            f"the secret has {len(secret)} characters; it needs {_SECRET_LENGTH_MIN} "
+            "(openssl rand -hex 32)"
+        )
+    return secret
+
+
+SharedSecret = Annotated[SecretStr, AfterValidator(_check_length)]
+"""Servers know each other by it."""
+
+
+def _check_peer_keys(keys: tuple[SecretStr, ...]) -> tuple[SecretStr, ...]:
+    if not 1 <= len(keys) <= _PEER_KEY_COUNT_MAX:
+        raise ValueError(
+            f"the list has {len(keys)} keys; it needs 1 to {_PEER_KEY_COUNT_MAX}, or leave it out"
+        )
+    for number, key in enumerate(keys, 1):
+        if len(key) < _SECRET_LENGTH_MIN and key.get_secret_value() != NO_PEER_KEY:
+            raise ValueError(
+                f"key {number} has {len(key)} characters; it needs {_SECRET_LENGTH_MIN} "
+                f'(openssl rand -hex 32), or is "{NO_PEER_KEY}"'
+            )
+    return keys
+
+
+PeerKeys = Annotated[tuple[SecretStr, ...], AfterValidator(_check_peer_keys)]
+"""The part of servers' proof to each other that can be replaced while they run."""
+
+NO_PEER_KEYS: Final = (SecretStr(NO_PEER_KEY),)
+
+
+def _read_address(text: str) -> str:
+    return str(parse_bind_address(text)) if text else ""
+
+
+OptionalAddress = Annotated[str, AfterValidator(_read_address)]
+"""Host and port; empty where it isn't set."""

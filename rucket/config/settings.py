@@ -1,0 +1,495 @@
+"""The settings of a server, with their limits and defaults.
+
+Where they come from is `rucket.config.sources`. A setting that stands here is obeyed by
+somebody; the docstring of its section says by whom. Nothing here reads a clock, a file or the
+environment. Secrets are ``SecretStr``: they print as stars.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import ipaddress
+import os
+import re
+from pathlib import Path
+from typing import Annotated, Final, Literal, Self
+from urllib.parse import urlsplit
+
+from pydantic import AfterValidator, Field, SecretStr, field_validator, model_validator
+from pydantic_settings import BaseSettings, PydanticBaseSettingsSource, SettingsConfigDict
+
+from rucket.config.backup import BackupSettings
+from rucket.config.cluster import ClusterSettings
+from rucket.config.events import EventSettings
+from rucket.config.geo import GeoSettings
+from rucket.config.replication import ReplicationSettings
+from rucket.config.section import Section
+from rucket.config.storage import StorageSettings
+from rucket.config.tracing import TracingSettings
+from rucket.model.bind_address import BindAddress, parse_bind_address, parse_host
+from rucket.model.names import REGION_NAME
+from rucket.service.gateway import ConfiguredUser
+from rucket.service.upload_memory import BODY_MEMORY_BYTES_MAX
+
+ENVIRONMENT_PREFIX: Final = "RUCKET__"
+ENVIRONMENT_DELIMITER: Final = "__"
+
+DEFAULT_ACCESS_KEY_ID: Final = "rucket"
+DEFAULT_SECRET_ACCESS_KEY: Final = "rucket123"  # noqa: S105 -- documented; loopback only
+
+ROOT_USER_NAME: Final = "root"
+
+SECRET_LENGTH_MIN: Final = 8
+SECRET_LENGTH_MAX: Final = 128
+
+GATEWAY_DRAIN_SHARE: Final = 0.6
+"""How much of `server.shutdown_timeout_s` requests in flight may take. The rest is left to those
+who end after them: the gateways themselves, maintenance, the node."""
+
+_DOMAIN_LABEL = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
+_DEFAULT_PORTS: Final = {"http": 80, "https": 443}
+_USER_NAME = re.compile(r"[A-Za-z0-9_+=,.@-]{1,64}")
+_ACCESS_KEY_ID = re.compile(r"[A-Za-z0-9_.-]{3,128}")
+_SECRET = re.compile(r"[!-~]([ -~]*[!-~])?")
+_CANONICAL_ID = re.compile(r"[0-9a-f]{64}")
+_SEALING_KEY = re.compile(r"[0-9a-fA-F]{64}")
+_EMAIL = re.compile(r"[^@\s]+@[^@\s]+")
+
+
+def canonical_id_of(user_name: str) -> str:
+    """The canonical id of a user for whom none was chosen: the same at every start."""
+    return hashlib.sha256(f"rucket:{user_name}".encode()).hexdigest()
+
+
+def _region(text: str) -> str:
+    if REGION_NAME.fullmatch(text) is None:
+        raise ValueError(f"{text!r} is not a region name; use a-z, 0-9 and -, such as us-east-1")
+    return text
+
+
+def _domain(text: str) -> str:
+    lower = text.lower()
+    if not all(_DOMAIN_LABEL.fullmatch(label) for label in lower.split(".")):
+        raise ValueError(f"{text!r} is not a domain name (no scheme, no port, no wildcard)")
+    return lower
+
+
+Domains = tuple[Annotated[str, AfterValidator(_domain)], ...]
+
+
+def _network(text: str) -> str:
+    try:
+        return str(ipaddress.ip_network(text))
+    except ValueError as error:
+        raise ValueError(f"{error}; write a network as 10.0.0.0/8, or one address") from error
+
+
+def _public_url(text: str) -> str:
+    parts = urlsplit(text.removesuffix("/").lower())
+    port = _DEFAULT_PORTS.get(parts.scheme)
+    is_server = parts.hostname and parts.port != 0 and "@" not in parts.netloc
+    if text and (port is None or not is_server or any(parts[2:])):
+        raise ValueError(
+            f"{text!r} is not the address of a server: write it as https://s3.example.com, without "
+            "a path"
+        )
+    return parts.geturl().removesuffix(f":{port}")  # as clients have it in their Host header
+
+
+def _user_name(text: str) -> str:
+    if _USER_NAME.fullmatch(text) is None:
+        raise ValueError(f"{text!r} is not a user name; use 1 to 64 of A-Z a-z 0-9 _ + = , . @ -")
+    return text
+
+
+def _access_key_id(text: str) -> str:
+    if _ACCESS_KEY_ID.fullmatch(text) is None:
+        # Not repeated: people mix up access key and secret.
+        raise ValueError("this is not an access key; use 3 to 128 of A-Z a-z 0-9 _ . -")
+    return text
+
+
+def _secret(secret: SecretStr) -> SecretStr:
+    if not SECRET_LENGTH_MIN <= len(secret) <= SECRET_LENGTH_MAX:
+        raise ValueError(
+            f"the secret has {len(secret)} characters; "
+            f"it needs {SECRET_LENGTH_MIN} to {SECRET_LENGTH_MAX}"
+        )
+    if _SECRET.fullmatch(secret.get_secret_value()) is None:
+        raise ValueError(
+            "a secret is made of printable ASCII characters, with blanks between others alone: "
+            "clients would read other ones in different ways"
+        )
+    return secret
+
+
+def _canonical_id(text: str) -> str:
+    if text and _CANONICAL_ID.fullmatch(text) is None:
+        raise ValueError("a canonical id is 64 hexadecimal digits in lower case")
+    return text
+
+
+def _sealing_key(key: SecretStr) -> SecretStr:
+    if _SEALING_KEY.fullmatch(key.get_secret_value()) is None:
+        raise ValueError("a sealing key is 64 hexadecimal digits (openssl rand -hex 32)")
+    return key
+
+
+def _email(text: str) -> str:
+    if text and _EMAIL.fullmatch(text) is None:
+        raise ValueError(f"{text!r} is not an e-mail address")
+    return text
+
+
+def _usable_cores() -> int:
+    return len(os.sched_getaffinity(0))
+
+
+_PORT_MAX = 65535
+
+
+class ServerSettings(Section):
+    """``[server]``.
+
+    Obeyed by the supervisor: bind (probed), workers, shutdown_timeout_s. By every gateway process:
+    bind, tls_cert, tls_key, proxy_networks, max_connections, max_header_size_bytes,
+    header_timeout_s, body_idle_timeout_s (its HTTP server); region, domains, custom_domains,
+    website_domains, custom_website_domains, public_url, admin_networks, body_idle_timeout_s,
+    body_bytes_per_s_min, requests_in_flight_max, max_body_size_bytes, aws_bucket_defaults (its
+    `ServiceSettings`); body_memory_bytes_max (its `UploadMemory`).
+
+    Attributes:
+        bind: host and port of S3 and the admin API. Other addresses than loopback need an
+            `auth.secret_key` of your own.
+        workers: gateway processes. Default: one for each usable core.
+        region: the region's name, which clients sign for.
+        domains: domains for virtual-hosted requests: with ``s3.example.com``, the host
+            ``photos.s3.example.com`` is the bucket photos.
+        custom_domains: hosts that are bucket names themselves: with ``media.example.org``, that
+            host is the bucket media.example.org. Path-style requests don't work there.
+        website_domains: domains for websites of buckets: with ``s3-website.example.com``, the host
+            ``photos.s3-website.example.com`` shows the website of the bucket photos.
+        custom_website_domains: hosts that are bucket names themselves, and show the website of that
+            bucket, such as ``www.example.org``.
+        public_url: URL of the server behind a proxy that ends TLS, such as
+            ``https://s3.example.com``, for addresses in answers. Not needed if the proxy sends
+            ``X-Forwarded-Proto``.
+        admin_networks: networks from which the admin API may be used, such as ``10.0.0.0/8``; other
+            clients get 403. Empty: all. A proxy counts with its own address, unless it is in
+            `proxy_networks`.
+        proxy_networks: networks whose connections may begin with a header of the PROXY protocol
+            (version 1 or 2). The client that it names counts for `admin_networks`,
+            ``aws:SourceIp`` and logs. Every proxy that relays TCP from there has to send it, or its
+            clients can name any address. Empty: none.
+        shutdown_timeout_s: duration of a shutdown at most; then open requests are cut off.
+        max_connections: open connections per worker, TLS handshakes included; further ones are
+            answered 503 SlowDown and closed.
+        max_header_size_bytes: size of a request's head at most; else 431.
+        header_timeout_s: time for a PROXY header, for a TLS handshake, for a request's head, and
+            between requests; then the connection is closed.
+        body_idle_timeout_s: time that a client may send nothing of its body (then 400
+            RequestTimeout), or take nothing of its answer (then the connection is closed).
+        body_bytes_per_s_min: rate at which a client has to send its body, on average after the
+            first `body_idle_timeout_s`; else 400 RequestTimeout.
+        requests_in_flight_max: requests at a time per worker; more are answered 503 SlowDown, with
+            ``Retry-After``.
+        max_body_size_bytes: size of a request's body at most; else 400 EntityTooLarge.
+        body_memory_bytes_max: memory per worker for large uploads, beside a few hundred KiB for
+            each request. When it is used up, they are taken in smaller pieces, and XML documents of
+            more than 128 KiB get 503 SlowDown.
+        aws_bucket_defaults: new buckets are as AWS makes them today: without ACLs
+            (``BucketOwnerEnforced``), and with a public access block. Otherwise they take ACLs and
+            have no such block. They are private either way.
+        tls_cert: certificate and chain, in PEM; turns TLS on. Certificate and key are read again
+            when they change.
+        tls_key: private key of the certificate, in PEM, not encrypted.
+    """
+
+    bind: str = "127.0.0.1:9000"
+    workers: int = Field(default_factory=_usable_cores, ge=1, le=256)
+    region: Annotated[str, AfterValidator(_region)] = "us-east-1"
+    domains: Domains = ("s3.localhost",)
+    custom_domains: Domains = ()
+    website_domains: Domains = ("s3-website.localhost",)
+    custom_website_domains: Domains = ()
+    public_url: Annotated[str, AfterValidator(_public_url)] = ""
+    admin_networks: tuple[Annotated[str, AfterValidator(_network)], ...] = ()
+    proxy_networks: tuple[Annotated[str, AfterValidator(_network)], ...] = ()
+    shutdown_timeout_s: float = Field(default=15.0, ge=1, le=3600)
+    max_connections: int = Field(default=4096, ge=1, le=1_000_000)
+    max_header_size_bytes: int = Field(default=64 * 1024, ge=8 * 1024, le=1024 * 1024)
+    header_timeout_s: float = Field(default=30.0, ge=0.1, le=3600)
+    body_idle_timeout_s: float = Field(default=60.0, ge=0.1, le=3600)
+    body_bytes_per_s_min: int = Field(default=1024, ge=1, le=1024**3)
+    requests_in_flight_max: int = Field(default=512, ge=1, le=100_000)
+    max_body_size_bytes: int = Field(default=5 * 1024**3, ge=1024, le=5 * 1024**3)
+    body_memory_bytes_max: int = Field(default=BODY_MEMORY_BYTES_MAX, ge=16 * 1024**2, le=1024**4)
+    aws_bucket_defaults: bool = False
+    tls_cert: Path | None = None
+    tls_key: Path | None = None
+
+    @field_validator("bind")
+    @classmethod
+    def _check_bind(cls, text: str) -> str:
+        return str(parse_bind_address(text))
+
+    @model_validator(mode="after")
+    def _check_hosts(self) -> Self:
+        names = ("domains", "custom_domains", "website_domains", "custom_website_domains")
+        seen: dict[str, str] = {}
+        for name in names:
+            for host in getattr(self, name):
+                if seen.setdefault(host, name) != name:
+                    raise ValueError(
+                        f"{host} is in {seen[host]} and in {name}; a host can be one of them"
+                    )
+        return self
+
+    @model_validator(mode="after")
+    def _check_tls(self) -> Self:
+        if (self.tls_cert is None) != (self.tls_key is None):
+            missing = "tls_cert" if self.tls_cert is None else "tls_key"
+            raise ValueError(f"{missing} is missing: TLS needs tls_cert and tls_key")
+        return self
+
+    @property
+    def bind_address(self) -> BindAddress:
+        """`bind`, read."""
+        return parse_bind_address(self.bind)
+
+    @property
+    def gateway_drain_timeout_s(self) -> float:
+        """How long the requests in flight may take when the server shuts down."""
+        return self.shutdown_timeout_s * GATEWAY_DRAIN_SHARE
+
+    @property
+    def endpoint(self) -> str:
+        """The URL for clients on this machine."""
+        scheme = "http" if self.tls_cert is None else "https"
+        return f"{scheme}://{self.bind_address.endpoint_host}:{self.bind_address.port}"
+
+
+class UserSettings(Section):
+    """``[[auth.users]]``; obeyed by every gateway process.
+
+    Attributes:
+        name: user name: 1 to 64 of ``A-Z a-z 0-9 _ + = , . @ -``
+        access_key: access key: 3 to 128 of ``A-Z a-z 0-9 _ . -``
+        secret_key: secret key: 8 to 128 printable ASCII characters, no blank first or last.
+        canonical_id: canonical id in ACLs, 64 hexadecimal digits. Default: made from the name.
+        display_name: display name in S3's answers. Default: the name.
+        email: e-mail address, unique among users.
+    """
+
+    name: Annotated[str, AfterValidator(_user_name)]
+    access_key: Annotated[str, AfterValidator(_access_key_id)]
+    secret_key: Annotated[SecretStr, AfterValidator(_secret)]
+    canonical_id: Annotated[str, AfterValidator(_canonical_id)] = ""
+    display_name: str = Field(default="", max_length=128)
+    email: Annotated[str, AfterValidator(_email)] = ""
+
+    def to_user(self) -> ConfiguredUser:
+        """The user that this describes."""
+        return ConfiguredUser(
+            name=self.name,
+            canonical_id=self.canonical_id or canonical_id_of(self.name),
+            display_name=self.display_name or self.name,
+            email=self.email,
+            access_key_id=self.access_key,
+            secret_access_key=self.secret_key.get_secret_value(),
+        )
+
+
+class AuthSettings(Section):
+    """``[auth]``; obeyed by every gateway process.
+
+    Attributes:
+        access_key: access key of the root user, the only one who may use the admin API.
+        secret_key: secret key of the root user.
+        users: further users.
+        sealing_key: key that encrypts stored secrets, 64 hexadecimal digits. Default: a key file in
+            the data directory.
+    """
+
+    access_key: Annotated[str, AfterValidator(_access_key_id)] = DEFAULT_ACCESS_KEY_ID
+    secret_key: Annotated[SecretStr, AfterValidator(_secret)] = SecretStr(DEFAULT_SECRET_ACCESS_KEY)
+    users: tuple[UserSettings, ...] = ()
+    sealing_key: Annotated[SecretStr, AfterValidator(_sealing_key)] | None = None
+
+    @model_validator(mode="after")
+    def _check_users(self) -> Self:
+        users = self.configured_users()
+        for what, values in (
+            ("name", [user.name for user in users]),
+            ("access_key", [user.access_key_id for user in users]),
+            ("canonical_id", [user.canonical_id for user in users]),
+            ("email", [user.email for user in users if user.email]),
+        ):
+            repeated = sorted({value for value in values if values.count(value) > 1})
+            if repeated:
+                raise ValueError(
+                    f"two users have the {what} {repeated[0]!r} "
+                    f"(the root user, named {ROOT_USER_NAME!r}, counts as well)"
+                )
+        return self
+
+    @property
+    def sealing_key_bytes(self) -> bytes | None:
+        """`sealing_key`, read."""
+        return (
+            None if self.sealing_key is None else bytes.fromhex(self.sealing_key.get_secret_value())
+        )
+
+    @property
+    def has_default_credentials(self) -> bool:
+        """Whether the root secret is the one that everybody knows."""
+        return self.secret_key.get_secret_value() == DEFAULT_SECRET_ACCESS_KEY
+
+    def configured_users(self) -> tuple[ConfiguredUser, ...]:
+        """The users of the configuration, root first."""
+        root = ConfiguredUser(
+            name=ROOT_USER_NAME,
+            canonical_id=canonical_id_of(ROOT_USER_NAME),
+            display_name=ROOT_USER_NAME,
+            email="",
+            access_key_id=self.access_key,
+            secret_access_key=self.secret_key.get_secret_value(),
+            is_root=True,
+        )
+        return (root, *(user.to_user() for user in self.users))
+
+
+class MetricsSettings(Section):
+    """``[metrics]``; obeyed by the maintenance process, and probed by the supervisor.
+
+    Attributes:
+        enabled: ``/metrics`` is served, for Prometheus.
+        bind: host to serve it on.
+        port: port to serve it on. Default: the one above S3's.
+    """
+
+    enabled: bool = True
+    bind: Annotated[str, AfterValidator(parse_host)] = "127.0.0.1"
+    port: int | None = Field(default=None, ge=1, le=65535)
+
+
+class LoggingSettings(Section):
+    """``[logging]``; level and format are obeyed by every process, log_requests by gateways.
+
+    Attributes:
+        level: lowest level that is logged.
+        format: ``pretty`` for people, ``json`` for programs: an object on each line.
+        log_requests: each request is logged, on a line of its own.
+    """
+
+    level: Literal["debug", "info", "warning", "error"] = "info"
+    format: Literal["pretty", "json"] = "pretty"
+    log_requests: bool = True
+
+
+class JobsSettings(Section):
+    """``[jobs]``; obeyed by the maintenance process.
+
+    Attributes:
+        max_bytes_per_s: rate at which compaction, draining, scrubbing, checkpoints, replica repair,
+            rebalancing and re-encoding move bytes together, so that disks and network are left to
+            requests; each has a rate of its own besides. 0: no common rate.
+    """
+
+    max_bytes_per_s: int = Field(default=0, ge=0, le=1 << 40)
+
+
+class Settings(BaseSettings):
+    """All settings of a server."""
+
+    model_config = SettingsConfigDict(
+        extra="forbid",
+        frozen=True,
+        hide_input_in_errors=True,
+        env_prefix=ENVIRONMENT_PREFIX,
+        env_nested_delimiter=ENVIRONMENT_DELIMITER,
+    )
+
+    server: ServerSettings = Field(default_factory=ServerSettings)
+    storage: StorageSettings = Field(default_factory=StorageSettings)
+    auth: AuthSettings = Field(default_factory=AuthSettings)
+    metrics: MetricsSettings = Field(default_factory=MetricsSettings)
+    logging: LoggingSettings = Field(default_factory=LoggingSettings)
+    events: EventSettings = Field(default_factory=EventSettings)
+    replication: ReplicationSettings = Field(default_factory=ReplicationSettings)
+    cluster: ClusterSettings = Field(default_factory=ClusterSettings)
+    geo: GeoSettings = Field(default_factory=GeoSettings)
+    backup: BackupSettings = Field(default_factory=BackupSettings)
+    jobs: JobsSettings = Field(default_factory=JobsSettings)
+    tracing: TracingSettings = Field(default_factory=TracingSettings)
+
+    @classmethod
+    def settings_customise_sources(
+        cls,
+        settings_cls: type[BaseSettings],  # noqa: ARG003 -- the base class gives the signature
+        init_settings: PydanticBaseSettingsSource,
+        env_settings: PydanticBaseSettingsSource,  # noqa: ARG003
+        dotenv_settings: PydanticBaseSettingsSource,  # noqa: ARG003
+        file_secret_settings: PydanticBaseSettingsSource,  # noqa: ARG003
+    ) -> tuple[PydanticBaseSettingsSource, ...]:
+        """Only what is passed: the environment is read by `rucket.config.sources`."""
+        return (init_settings,)
+
+    @model_validator(mode="after")
+    def _check_exposure(self) -> Self:
+        address = self.server.bind_address
+        if self.auth.has_default_credentials and not address.is_loopback:
+            raise ValueError(
+                f"server.bind is {address}, reachable from other machines, but auth.secret_key is "
+                "the default one that everybody knows; set auth.access_key and auth.secret_key "
+                f"({ENVIRONMENT_PREFIX}AUTH__ACCESS_KEY, {ENVIRONMENT_PREFIX}AUTH__SECRET_KEY) "
+                "or bind to 127.0.0.1"
+            )
+        if self.metrics.enabled and self.metrics_address.overlaps(address):
+            raise ValueError(f"server.bind and metrics.port both use port {address.port}")
+        return self
+
+    @model_validator(mode="after")
+    def _check_cluster(self) -> Self:
+        if not self.cluster.is_on:
+            return self
+        if not self.storage.sync.is_always:
+            raise ValueError("storage.sync isn't available in a cluster: leave it out")
+        return self
+
+    @model_validator(mode="after")
+    def _check_geo(self) -> Self:
+        problem = self.geo.problem(self.server.region)
+        if problem:
+            raise ValueError(problem)
+        if not self.geo.is_on:
+            return self
+        region = self.server.region
+        address = self.geo.bind_address(region)
+        taken = {"server.bind": self.server.bind_address}
+        if self.metrics.enabled:
+            taken["metrics.port"] = self.metrics_address
+        for name, other in taken.items():
+            if address.overlaps(other):
+                raise ValueError(
+                    f"{name} and the address of region {region} in geo.regions both use port "
+                    f"{address.port}"
+                )
+        return self
+
+    @property
+    def metrics_address(self) -> BindAddress:
+        """Where metrics are served."""
+        s3_port = self.server.bind_address.port
+        above = s3_port + 1 if s3_port < _PORT_MAX else s3_port - 1
+        return BindAddress(self.metrics.bind, self.metrics.port or above)
+
+    def with_encryption_keys(self) -> Settings:
+        """The same with the keys of `storage.encryption.key_file` in its place.
+
+        Raises:
+            ConfigurationError: the file can't be used.
+        """
+        encryption = self.storage.encryption.with_key_file()
+        storage = self.storage.model_copy(update={"encryption": encryption})
+        return self.model_copy(update={"storage": storage})

@@ -1,0 +1,80 @@
+"""The ``[tracing]`` table of the configuration."""
+
+from __future__ import annotations
+
+import math
+import re
+from typing import Annotated, Final
+
+from pydantic import AfterValidator, Field, SecretStr, field_validator
+
+from rucket.config.endpoints import read_server_url
+from rucket.config.section import Section
+from rucket.net.metadata_addresses import is_metadata_address
+from rucket.runtime.asyncio_tasks import AsyncioTasks
+from rucket.runtime.context_tasks import ContextTasks
+
+_PATH: Final = "/v1/traces"
+_HEADER: Final = re.compile(r"([!#$%&'*+.^_`|~0-9A-Za-z-]+): *([!-~](?:[ -~]*[!-~])?)")
+_OWN_HEADERS: Final = frozenset(
+    {"connection", "content-encoding", "content-length", "content-type", "host"}
+    | {"transfer-encoding"}
+)
+
+
+def _url(url: str) -> str:
+    """The URL that spans are posted to: OTLP's usual path where none is given."""
+    if not url:
+        return url
+    parts = read_server_url(
+        url,
+        "a URL such as http://collector.example.com:4318, without user name and query; credentials "
+        "belong in tracing.headers",
+    )
+    if is_metadata_address(parts.hostname or ""):
+        raise ValueError("a cloud's metadata service is no collector")
+    return parts._replace(path=_PATH).geturl() if parts.path in {"", "/"} else url
+
+
+class TracingSettings(Section):
+    """``[tracing]``; obeyed by every gateway process and the maintenance process.
+
+    Attributes:
+        url: URL of an OpenTelemetry collector that takes OTLP over HTTP, such as
+            ``http://127.0.0.1:4318``; turns tracing on. Without a path it gets ``/v1/traces``.
+        sample_ratio: share of requests that begin a trace, 0 to 1. One that comes with a
+            ``traceparent`` continues that trace if it is sampled, and begins none.
+        headers: headers for the collector, each a name, a colon and a value, for credentials.
+        include_keys: spans have the keys of objects.
+    """
+
+    url: Annotated[str, AfterValidator(_url)] = ""
+    sample_ratio: float = Field(default=0.01, ge=0, le=1)
+    headers: tuple[SecretStr, ...] = ()
+    include_keys: bool = False
+
+    @field_validator("headers")
+    @classmethod
+    def _check_headers(cls, headers: tuple[SecretStr, ...]) -> tuple[SecretStr, ...]:
+        for header in headers:
+            found = _HEADER.fullmatch(header.get_secret_value())
+            if found is None:
+                raise ValueError("a header is a name, a colon and a value, in printable ASCII")
+            if found[1].lower() in _OWN_HEADERS:
+                raise ValueError(f"{found[1]} is set by the server itself")
+        return headers
+
+    @property
+    def is_on(self) -> bool:
+        """Whether requests are traced."""
+        return bool(self.url)
+
+    def make_tasks(self, thread_count: int, waiting_count_max: float = math.inf) -> AsyncioTasks:
+        """The tasks of work that is traced if requests are."""
+        kind = ContextTasks if self.is_on else AsyncioTasks
+        return kind(thread_count, waiting_count_max)
+
+    def header_values(self) -> dict[str, str]:
+        """`headers`, read."""
+        found = (_HEADER.fullmatch(header.get_secret_value()) for header in self.headers)
+        return {header[1].lower(): header[2] for header in found if header is not None}

@@ -1,0 +1,109 @@
+"""``[storage.encryption.vault]``: an outside service that keeps the keys of SSE-KMS."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from pathlib import Path
+from typing import Final, Self
+
+from pydantic import Field, SecretStr, field_validator, model_validator
+
+from rucket.config.endpoints import read_secret_file, read_server_url, tls_for
+from rucket.config.section import Section
+from rucket.net.vault_transit import VaultTarget, VaultTransit
+
+_URL_ADVICE: Final = (
+    "a URL such as https://vault.example.com:8200, without user name and query; http only on this "
+    "machine, or keys would cross the network in the clear"
+)
+_KEY_NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,255}")
+_MOUNT: Final = re.compile(r"[A-Za-z0-9_-]+(/[A-Za-z0-9_-]+)*")
+
+
+class VaultSettings(Section):
+    """``[storage.encryption.vault]``; obeyed by every gateway process.
+
+    Attributes:
+        url: URL of HashiCorp Vault or OpenBao, whose transit engine keeps the KMS keys
+            (``aws:kms``); empty: none. ``https``, or ``http`` on this machine.
+        keys: names of the engine's keys that clients may use; the first is the default.
+        mount: path of the transit engine.
+        token: token for Vault.
+        token_file: file with the token instead. It is read with every request to Vault, so that an
+            agent can renew it.
+        ca_file: certificate authorities (PEM) for Vault's certificate, in place of the system's.
+        timeout_s: time for connecting, and for an answer.
+    """
+
+    url: str = ""
+    keys: tuple[str, ...] = ()
+    mount: str = "transit"
+    token: SecretStr = SecretStr("")
+    token_file: Path | None = None
+    ca_file: Path | None = None
+    timeout_s: float = Field(default=5.0, gt=0, le=60)
+
+    @field_validator("url")
+    @classmethod
+    def _check_url(cls, url: str) -> str:
+        if url:
+            parts = read_server_url(url, _URL_ADVICE)
+            if parts.scheme == "http" and not _is_here(parts.hostname or ""):
+                raise ValueError(_URL_ADVICE)
+        return url
+
+    @field_validator("keys")
+    @classmethod
+    def _check_keys(cls, keys: tuple[str, ...]) -> tuple[str, ...]:
+        if not all(map(_KEY_NAME.fullmatch, keys)):
+            raise ValueError("a key's name has letters, digits and _.-")
+        return keys
+
+    @field_validator("mount")
+    @classmethod
+    def _check_mount(cls, mount: str) -> str:
+        if _MOUNT.fullmatch(mount) is None:
+            raise ValueError("a path such as transit, without a / at its ends")
+        return mount
+
+    @model_validator(mode="after")
+    def _check(self) -> Self:
+        if not self.url:
+            return self
+        if not self.keys:
+            raise ValueError("url needs keys: the names of the keys that clients may use")
+        if bool(self.token.get_secret_value()) == (self.token_file is not None):
+            raise ValueError("url needs a token or a token_file, one of them")
+        return self
+
+    def key_service(self) -> VaultTransit | None:
+        """Vault; None if there is none.
+
+        Raises:
+            ConfigurationError: the certificates in `ca_file` can't be used.
+        """
+        if not self.url:
+            return None
+        tls = tls_for(self.url, self.ca_file, "storage.encryption.vault.ca_file:")
+        return VaultTransit(
+            VaultTarget(self.url, self.mount, self.keys, self.read_token, self.timeout_s, tls)
+        )
+
+    def read_token(self) -> str:
+        """The token, as it is now.
+
+        Raises:
+            ConfigurationError: the file can't be read, or there is none in it.
+        """
+        if self.token_file is None:
+            return self.token.get_secret_value()
+        setting = "storage.encryption.vault.token_file"
+        return read_secret_file(self.token_file, setting, "token")
+
+
+def _is_here(host: str) -> bool:
+    try:
+        return host == "localhost" or ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return False

@@ -1,0 +1,1 @@
+"""Cluster membership in a running server: discovery, failure detection and version upgrades."""

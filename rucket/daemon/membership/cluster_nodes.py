@@ -1,0 +1,224 @@
+"""The nodes of the cluster, as the configuration and the index have them.
+
+The configuration says how it began, and where each node it names is reached. Nodes that joined
+later, and those that left, are in the index, so that all know of them.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
+
+import msgspec
+
+from rucket.cluster.placement import agreed_policy, without_host
+from rucket.model.bind_address import parse_member_address
+from rucket.model.errors import OperatingError
+from rucket.model.records import ClusterNode, NodeState, PlacementChoice
+from rucket.ports.index import Table
+from rucket.service.commits import new_commit_id
+from rucket.state.cluster_version import cluster_version
+from rucket.state.commands import ChangeClusterNode, DeclarePlacement
+from rucket.state.rows import MOVING_PAUSED, agreed_placement, cluster_nodes
+from rucket.state.rules.cluster_rules import JOINING_VERSION
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Sequence
+
+    from rucket.cluster.blobs.surplus_replicas import ExcessCopyRemover
+    from rucket.cluster.placement import Policy
+    from rucket.config.cluster import ClusterSettings
+    from rucket.model.records import AgreedPlacement
+    from rucket.ports.index import IndexReader
+    from rucket.ports.tasks import Tasks
+    from rucket.service.gateway import Gateway
+
+LOOK_S: Final = 1.0
+
+_NESTED_FROM_VERSION: Final = 3
+"""All nodes of a cluster of this version know hosts, and agree on how copies are spread."""
+
+UNKNOWN_S_MAX: Final = 60.0
+"""A cluster that has begun knows all of its nodes sooner than that."""
+
+_logger = logging.getLogger(__name__)
+
+
+def all_nodes(index: IndexReader, cluster: ClusterSettings) -> list[ClusterNode]:
+    """All nodes that there are or were."""
+    with index.snapshot() as snapshot:
+        rows = {node.name: node for node in cluster_nodes(snapshot)}
+    for name, address in cluster.members.items():
+        row = rows.get(name, ClusterNode(name, ""))
+        rows[name] = msgspec.structs.replace(row, address=str(address))
+    return sorted(rows.values(), key=lambda node: node.name)
+
+
+def present_nodes(
+    index: IndexReader, cluster: ClusterSettings, voters: Collection[str] = ()
+) -> list[ClusterNode]:
+    """Nodes that aren't gone, and voters that are: a majority may need them. Nodes without a known
+    address are left out.
+    """
+    return [
+        node
+        for node in all_nodes(index, cluster)
+        if (node.state is not NodeState.GONE or node.name in voters) and _has_place(node)
+    ]
+
+
+def _has_place(node: ClusterNode) -> bool:
+    try:
+        parse_member_address(node.address)
+    except ValueError:
+        return False
+    return True
+
+
+class KnownCluster(NamedTuple):
+    """The cluster, as this node knows it.
+
+    Attributes:
+        nodes: as `present_nodes`.
+        policy: agreed on by the nodes; None: nothing yet.
+    """
+
+    nodes: Sequence[ClusterNode]
+    is_moving: bool
+    policy: Policy | None
+
+
+def read_cluster(
+    index: IndexReader, cluster: ClusterSettings, voters: Collection[str] = ()
+) -> KnownCluster:
+    """The cluster as the index has it now. `voters` as for `present_nodes`."""
+    nodes = present_nodes(index, cluster, voters)
+    with index.snapshot() as snapshot:
+        is_moving = snapshot.get(Table.META, MOVING_PAUSED) is None
+        return KnownCluster(nodes, is_moving, agreed_policy(agreed_placement(snapshot).choice))
+
+
+async def follow_nodes(
+    tasks: Tasks,
+    index: IndexReader,
+    cluster: ClusterSettings,
+    update: Callable[[KnownCluster], None],
+    voters: Callable[[], Collection[str]] = tuple,
+) -> NoReturn:
+    """Tells `update` of the cluster, again and again. `voters` as for `present_nodes`."""
+    while True:
+        try:
+            update(read_cluster(index, cluster, voters()))
+        except OperatingError as error:
+            _logger.warning("the nodes of the cluster can't be read: %s", error)
+        await tasks.sleep(LOOK_S)
+
+
+async def describe_itself(
+    gateway: Gateway, index: IndexReader, cluster: ClusterSettings, excess: ExcessCopyRemover
+) -> NoReturn:
+    """Brings this node's row in the index up to its configuration, and marks it as gone, once it
+    has left and the cluster needs neither its blobs nor its vote.
+    """
+    name = cluster.node_id
+    choice = PlacementChoice(cluster.placement, cluster.copies)
+    begun_s: float | None = None
+    told: PlacementChoice | None = None
+    while True:
+        try:
+            with index.snapshot() as snapshot:
+                nodes = {node.name: node for node in cluster_nodes(snapshot)}
+                version, placement = cluster_version(snapshot), agreed_placement(snapshot)
+            address = str(cluster.members[name])  # which may have been found anew
+            location = cluster.location
+            if version < _NESTED_FROM_VERSION:  # some nodes can't read more
+                location = without_host(location)
+            wanted = ChangeClusterNode(b"", name, address, location, cluster.weight)
+            if name in nodes and begun_s is None:
+                begun_s = gateway.clock.monotonic_s()
+            elif begun_s is not None and gateway.clock.monotonic_s() - begun_s > UNKNOWN_S_MAX:
+                begun_s = math.inf  # once is enough
+                _warn_of_unknown(cluster.members.keys() - nodes.keys())
+            known = nodes.get(name)
+            is_leaving = known is not None and known.state is NodeState.LEAVING
+            is_free = (
+                is_leaving and excess.has_nothing_left and not await _is_needed(gateway, index)
+            )
+            says_joined = version >= JOINING_VERSION
+            change: ChangeClusterNode | DeclarePlacement | None = _change(
+                wanted, known, is_free=is_free, says_joined=says_joined
+            )
+            if change is None and version >= _NESTED_FROM_VERSION:
+                change = _declaration(choice, nodes[name], placement)
+            if placement.choice != told:
+                told = placement.choice
+                _warn_of_other_placement(choice, told)
+            if change is not None:
+                commit_id = new_commit_id(gateway)
+                await gateway.commits.commit(msgspec.structs.replace(change, commit_id=commit_id))
+        except OperatingError as error:
+            _logger.debug(
+                "this node's address and settings can't be announced to the cluster now: %s", error
+            )
+        await gateway.tasks.sleep(LOOK_S)
+
+
+def _declaration(
+    choice: PlacementChoice, known: ClusterNode, placement: AgreedPlacement
+) -> DeclarePlacement | None:
+    is_known = placement.by_node.get(known.name) == choice
+    if is_known or known.state is not NodeState.MEMBER:
+        return None
+    return DeclarePlacement(b"", known.name, choice)
+
+
+def _warn_of_other_placement(choice: PlacementChoice, agreed: PlacementChoice | None) -> None:
+    if agreed not in {None, choice}:
+        _logger.warning(
+            "this node is set to %s, but the cluster uses %s until all nodes have the same "
+            "cluster.copies and cluster.placement",
+            choice,
+            agreed,
+        )
+
+
+async def _is_needed(gateway: Gateway, index: IndexReader) -> bool:
+    """Whether this node is a voter, or hasn't left the cluster: a node that came back under its
+    name learns from the log how it left.
+    """
+    if gateway.cluster is None:
+        return False
+    await gateway.cluster.read_barrier()
+    view = await gateway.cluster.view()
+    own = next((each for each in view.members if each.name == view.node), None)
+    with index.snapshot() as snapshot:
+        states = {node.name: node.state for node in cluster_nodes(snapshot)}
+    return own is None or own.is_voter or states.get(view.node) is not NodeState.LEAVING
+
+
+def _warn_of_unknown(names: Collection[str]) -> None:
+    for name in sorted(names):
+        _logger.warning(
+            "cluster.peers names %s, a node that has never joined the cluster: start it, or "
+            "correct the name",
+            name,
+        )
+
+
+def _change(
+    wanted: ChangeClusterNode, known: ClusterNode | None, *, is_free: bool, says_joined: bool
+) -> ChangeClusterNode | None:
+    if known is None:
+        return wanted
+    if known.state is NodeState.GONE:
+        return None
+    if is_free:
+        _logger.warning(
+            "this node has left the cluster, and its data is on other nodes: stop it for good"
+        )
+        return ChangeClusterNode(b"", known.name, state=NodeState.GONE)
+    described = known.address, known.location, known.weight
+    is_said = known.has_joined or not says_joined
+    is_same = described == (wanted.address, wanted.location, wanted.weight)
+    return None if is_same and is_said else wanted

@@ -1,0 +1,337 @@
+"""Discovery: finds the nodes of a cluster by ``cluster.discover``.
+
+::
+
+    first start   look every second, until as many are found as are expected; nothing else is in the
+                  way of the start ──> state/members.json
+    later starts  state/members.json, with the addresses that one look shows
+    from then on  look every `LOOK_AGAIN_S`: a node that has moved ──> state/members.json
+
+Announcements never change the set of nodes: a cluster would lose its quorum by an accident of DNS.
+They do change addresses, also of nodes that were added later: each node proves its name by the
+secret.
+"""
+
+from __future__ import annotations
+
+import importlib
+import socket
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final, NoReturn
+
+from pydantic import PrivateAttr, ValidationError
+from typing_extensions import override
+
+from rucket.config.cluster import NODE_COUNT_MAX, ClusterSettings, check_member
+from rucket.config.discovery import Ec2Source, parse_source
+from rucket.datadir.member_registry import MemberRegister
+from rucket.disk.os_disk import OsDisk
+from rucket.model.bind_address import BindAddress
+from rucket.model.errors import (
+    ConfigurationError,
+    CorruptionError,
+    DataDirectoryError,
+    OperatingError,
+)
+from rucket.model.records import NodeState
+from rucket.net.ec2_members import Ec2Members
+from rucket.observe.log import get_logger
+from rucket.state.rows import cluster_nodes
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection
+
+    from rucket.config.settings import Settings
+    from rucket.ports.clock import Clock
+    from rucket.ports.index import IndexReader
+    from rucket.ports.member_finder import MemberFinder
+    from rucket.ports.tasks import Tasks
+
+LOOK_S: Final = 1.0
+LOOK_AGAIN_S: Final = 10.0
+
+Members = dict[str, BindAddress]
+
+_log = get_logger(__name__)
+
+
+class FoundCluster(ClusterSettings):
+    """``[cluster]`` once its members are known. Where they are is read anew each time: the
+    maintenance process writes it down when one has moved.
+    """
+
+    _register: MemberRegister | None = PrivateAttr(None)
+    _last: Members = PrivateAttr(default_factory=dict)
+    _asked: ClusterSettings | None = PrivateAttr(None)
+
+    @classmethod
+    def of(cls, asked: ClusterSettings, members: Members, register: MemberRegister) -> FoundCluster:
+        """The same as `asked`, with nodes.
+
+        Raises:
+            ConfigurationError: they can't be a cluster, or this server isn't among them.
+        """
+        own = _own_name(asked.node_id, members)
+        said = {
+            "discover": "",
+            "node_id": own,
+            "peers": tuple(f"{name}={address}" for name, address in sorted(members.items())),
+            "bind": asked.bind or str(_place_to_listen(members[own])),
+        }
+        try:
+            found = cls(**{**dict(asked), **said})
+        except ValidationError as error:
+            why = "; ".join(details["msg"] for details in error.errors(include_url=False))
+            raise ConfigurationError(f"what cluster.discover found is no cluster: {why}") from None
+        found._register, found._last, found._asked = register, members, asked
+        return found
+
+    @property
+    @override
+    def members(self) -> Members:
+        if self._register is None:
+            return super().members  # while it is being checked
+        # An unreadable register is no reason to forget the addresses.
+        with suppress(OperatingError):
+            self._last = self._register.read() or self._last
+        return self._last
+
+    def write_down(self) -> None:
+        """Has later starts begin with these nodes, if this is the first. Durable on return.
+
+        Raises:
+            OperatingError: the list of nodes can't be read or written.
+        """
+        assert self._register is not None, "`of` makes it"
+        if not self._register.read():
+            self._register.write(self._last)
+
+    def watch(self) -> MemberWatch:
+        """The watch for nodes whose address changes.
+
+        Raises:
+            ConfigurationError: as `build_finder`.
+        """
+        assert self._asked is not None, "`of` makes it"
+        assert self._register is not None, "`of` makes it"
+        return MemberWatch(build_finder(self._asked), self._register)
+
+
+def with_members(settings: Settings, clock: Clock, sleep: Callable[[float], None]) -> Settings:
+    """The same with the nodes of the cluster, where they are to find each other; a start with them
+    calls `write_members`. Blocks for `cluster.discover_timeout_s` at most, and a look.
+
+    Raises:
+        ConfigurationError: this server isn't among them, or a setting can't be used.
+        OperatingError: not all are found; or the list of nodes can't be read or written.
+    """
+    asked = settings.cluster
+    if not asked.discover:
+        return settings
+    register = MemberRegister(OsDisk(), settings.storage.directory.members)
+    finder = build_finder(asked)
+    try:
+        is_first_start = not register.read()
+    except CorruptionError as error:
+        raise DataDirectoryError(
+            f"{error}; once that file is removed, the nodes are looked for as at the first start"
+        ) from error
+    if is_first_start:
+        members = await_members(finder, asked.expect_nodes, asked.discover_timeout_s, clock, sleep)
+    else:
+        members = MemberWatch(finder, register).look()
+        if len(members) != asked.expect_nodes:
+            _log.warning(
+                "cluster.expect_nodes is ignored: the cluster keeps the nodes of its first start",
+                members=sorted(members),
+            )
+    cluster = FoundCluster.of(asked, members, register)
+    _log.info(
+        "this node knows its cluster",
+        node=cluster.node_id,
+        members={name: str(address) for name, address in members.items()},
+    )
+    return settings.model_copy(update={"cluster": cluster})
+
+
+def write_members(settings: Settings) -> None:
+    """Notes the nodes that `with_members` has found at the first start, for all later ones. The
+    data directory is locked, and nothing is in the way of the start any more.
+
+    Raises:
+        OperatingError: the list of nodes can't be read or written.
+    """
+    if isinstance(settings.cluster, FoundCluster):
+        settings.cluster.write_down()
+
+
+def build_finder(cluster: ClusterSettings) -> MemberFinder:
+    """The finder that `cluster.discover` asks for.
+
+    Raises:
+        ConfigurationError: a file that is needed for it can't be used.
+    """
+    source = parse_source(cluster.discover)
+    if isinstance(source, Ec2Source):
+        return Ec2Members(cluster.ec2.question(source.tag, source.value))
+    # Loaded where it is used: all processes would have it in their memory.
+    module = importlib.import_module("rucket.net.dns_members")
+    server = cluster.dns_server_address
+    finder: MemberFinder = module.DnsMembers(
+        source.name, source.port, None if server is None else (server.host, server.port)
+    )
+    return finder
+
+
+def await_members(
+    finder: MemberFinder,
+    expected: int,
+    timeout_s: float,
+    clock: Clock,
+    sleep: Callable[[float], None],
+) -> Members:
+    """All nodes, sorted, once two looks have shown the same ones, and as many as are expected.
+
+    Raises:
+        OperatingError: that didn't come to pass in time.
+    """
+    deadline_s = clock.monotonic_s() + timeout_s
+    before: Members = {}
+    said: object = None
+    while True:
+        members, troubles = _look(finder)
+        if len(members) == expected and members == before:
+            return members
+        before = members
+        if said != (said := (sorted(members), troubles)):
+            _log.info(
+                "looking for the nodes of the cluster",
+                found=sorted(members),
+                missing=max(0, expected - len(members)),
+                **({"trouble": "; ".join(troubles)} if troubles else {}),
+            )
+        if clock.monotonic_s() >= deadline_s:
+            found = f"found {len(members)} ({', '.join(members) or 'none'})"
+            if len(members) > expected:
+                why = "remove the announcements of other nodes, or raise cluster.expect_nodes"
+            else:
+                why = "; ".join(troubles) or "start the others; their logs say what they see"
+            raise OperatingError(
+                f"cluster.discover has to find {expected} nodes and has {found} within "
+                f"{timeout_s:g} s: {why}"
+            )
+        sleep(LOOK_S)
+
+
+class MemberWatch:
+    """Compares the announced addresses with the known ones."""
+
+    def __init__(self, finder: MemberFinder, register: MemberRegister) -> None:
+        self._finder = finder
+        self._register = register
+        self._strangers: list[str] = []
+
+    def look(self, added: Collection[str] = ()) -> Members:
+        """The nodes with their present addresses; written down if one has moved. Blocks.
+
+        Args:
+            added: the nodes that the cluster has. Nodes that came after the first start are written
+                down as well, as long as there are no more names than a start takes.
+
+        Raises:
+            OperatingError: the list of nodes can't be read or written.
+        """
+        known = self._register.read()
+        found, troubles = _look(self._finder)
+        if troubles:
+            _log.debug("not all nodes are announced", trouble="; ".join(troubles))
+        strangers = sorted(found.keys() - known.keys() - set(added))
+        if strangers and strangers != self._strangers:
+            _log.warning(
+                "cluster.discover finds nodes that don't belong to the cluster, and they are "
+                "ignored",
+                others=strangers,
+                members=sorted(known),
+                missing=sorted(known.keys() - found.keys()),
+            )
+        self._strangers = strangers
+        room = NODE_COUNT_MAX - len(known)
+        names = {*known, *sorted(found.keys() & (set(added) - known.keys()))[:room]} & found.keys()
+        moved = {name: found[name] for name in sorted(names) if found[name] != known.get(name)}
+        for name, address in moved.items():
+            if name in known:
+                _log.warning(
+                    "a node has another address",
+                    member=name,
+                    before=str(known[name]),
+                    address=str(address),
+                )
+        if moved:
+            known |= moved
+            self._register.write(known)
+        return known
+
+
+async def follow_members(tasks: Tasks, watch: MemberWatch, index: IndexReader) -> NoReturn:
+    """Looks again and again whether a node of the cluster, by `index`, has another address."""
+    while True:
+        try:
+            with index.snapshot() as snapshot:
+                nodes = cluster_nodes(snapshot)
+            added = [node.name for node in nodes if node.state is not NodeState.GONE]
+            await tasks.run_blocking(watch.look, added)
+        except OperatingError as error:
+            _log.warning("the addresses of nodes can't be looked up now", reason=str(error))
+        await tasks.sleep(LOOK_AGAIN_S)
+
+
+def _look(finder: MemberFinder) -> tuple[Members, list[str]]:
+    """The announced nodes that are valid, sorted, and the problems of the others."""
+    found = finder.find()
+    members: Members = {}
+    troubles = list(found.troubles)
+    for name, (host, port) in sorted(found.members.items()):
+        address = BindAddress(host, port)
+        try:
+            check_member(name, str(address))
+        except ValueError as error:
+            troubles.append(str(error))
+        else:
+            members[name] = address
+    return members, troubles
+
+
+def _own_name(node_id: str, members: Members) -> str:
+    """The name of this server: as configured, else that of its host, else that of the node at an
+    address of this machine.
+
+    Raises:
+        ConfigurationError: it is none of them.
+    """
+    host_name = socket.gethostname().partition(".")[0].lower()
+    here = [] if node_id else [name for name, each in members.items() if _is_here(each.host)]
+    for name in (node_id, *([] if node_id else [host_name]), *(here if len(here) == 1 else [])):
+        if name in members:
+            return name
+    raise ConfigurationError(
+        f"this server is {node_id or host_name!r}, which is none of the nodes that were found: "
+        f"{', '.join(members)}; set cluster.node_id (--node-id) to its name among them"
+    )
+
+
+def _is_here(host: str) -> bool:
+    """Whether an address is one of this machine's. Nothing is sent."""
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    with socket.socket(family, socket.SOCK_DGRAM) as probe:
+        try:
+            probe.bind((host, 0))
+        except OSError:
+            return False
+    return True
+
+
+def _place_to_listen(own: BindAddress) -> BindAddress:
+    """The address to listen on: the node's own, or all if that isn't one of this machine's."""
+    if _is_here(own.host):
+        return own
+    return BindAddress("::" if ":" in own.host else "0.0.0.0", own.port)  # noqa: S104 - see above

@@ -1,0 +1,124 @@
+"""The leader's decision which nodes are out (`rucket.cluster.absences`)."""
+
+from __future__ import annotations
+
+import logging
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
+
+from rucket.cluster.absences import is_confirmed_down
+from rucket.model.errors import DeviceError, OperatingError
+from rucket.ports.cluster import UNREACHABLE
+from rucket.service.admin.cluster_administration import ABSENCE_VERSION
+from rucket.service.commits import new_commit_id
+from rucket.state.cluster_version import cluster_version
+from rucket.state.commands import ChangeClusterNode
+from rucket.state.rows import cluster_nodes
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rucket.cluster.absences import Absences
+    from rucket.cluster.members import Members
+    from rucket.observe.repair_metrics import RepairMetrics
+    from rucket.ports.cluster import ClusterView, NodeReport
+    from rucket.ports.copies import Room
+    from rucket.ports.index import IndexReader
+    from rucket.service.gateway import Gateway
+
+LOOK_S: Final = 1.0
+
+_logger = logging.getLogger(__name__)
+
+
+class OwnState(NamedTuple):
+    """What this node contributes to the decision.
+
+    Attributes:
+        room: the used and total space of its devices. Blocks.
+        has_storage: whether one of its devices accepts blobs. Blocks.
+        observer: publishes this node's view, so that the leader can ask for it.
+    """
+
+    room: Callable[[], Room]
+    has_storage: Callable[[], bool]
+    observer: RepairMetrics
+
+
+async def decide_who_is_out(
+    gateway: Gateway, index: IndexReader, members: Members, absences: Absences, own: OwnState
+) -> NoReturn:
+    """Watches the other nodes. While this node leads, it also marks nodes as out or in."""
+    assert gateway.cluster is not None, "there are other nodes"
+    while True:
+        try:
+            await _watch(gateway, index, members, absences, own, await gateway.cluster.view())
+        except OperatingError as error:
+            _logger.debug("nodes that are down cannot be marked as out now: %s", error)
+        await gateway.tasks.sleep(LOOK_S)
+
+
+async def _watch(
+    gateway: Gateway,
+    index: IndexReader,
+    members: Members,
+    absences: Absences,
+    own: OwnState,
+    view: ClusterView,
+) -> None:
+    run_blocking, is_leader = gateway.tasks.run_blocking, view.leader == view.node
+    unreachable = {member.name for member in view.members if member.role == UNREACHABLE}
+    down = unreachable | {member.name for member in members.others if member.is_away}
+    has_storage = await run_blocking(own.has_storage)
+    await run_blocking(partial(own.observer.observed, down, has_storage=has_storage))
+    if not view.leader:
+        absences.forget()
+        return
+    reports = await run_blocking(_reports, members) if is_leader else {}
+    # A node without a usable device responds, but other nodes must take over its blobs.
+    diskless = {name for name, report in reports.items() if report and not report.has_storage}
+    if not has_storage:
+        diskless.add(view.node)
+    now_s, now_ms = gateway.clock.monotonic_s(), gateway.clock.wall_ms()
+    with index.snapshot() as snapshot:
+        nodes = cluster_nodes(snapshot)
+        knows_absence = cluster_version(snapshot) >= ABSENCE_VERSION
+    absences.see(down | diskless, now_s)
+    absences.defer_awaited(nodes, now_s, now_ms)
+    if not (is_leader and knows_absence and absences.concern(nodes, now_s)):
+        return
+    voices = {member.name for member in view.members} - unreachable
+    change = absences.next_change(
+        nodes,
+        members.map.policy.copy_count,
+        await run_blocking(_fill, members, own.room),
+        now_s,
+        now_ms,
+        lambda name: name in diskless or is_confirmed_down(name, reports, voices),
+    )
+    if change is None:
+        return
+    commit_id = new_commit_id(gateway)
+    await gateway.commits.commit(ChangeClusterNode(commit_id, change.name, is_out=change.is_out))
+    what = "is out, and other nodes make its replicas" if change.is_out else "counts again"
+    _logger.warning("node %s %s, because %s", change.name, what, change.why)
+
+
+def _reports(members: Members) -> dict[str, NodeReport | None]:
+    """The reports of the nodes that respond. Blocks."""
+    reports: dict[str, NodeReport | None] = {}
+    for member in members.others:
+        with suppress(DeviceError):
+            reports[member.name] = member.report()
+    return reports
+
+
+def _fill(members: Members, own_room: Callable[[], Room]) -> float | None:
+    """How full the nodes are together that answer; None if none says. Blocks."""
+    rooms = [own_room()]
+    for member in members.others:
+        with suppress(DeviceError):
+            rooms.append(member.room())
+    size_bytes = sum(room.size_bytes for room in rooms)
+    return sum(room.used_bytes for room in rooms) / size_bytes if size_bytes else None

@@ -1,0 +1,102 @@
+"""Raises the cluster version once every node of the cluster announces a newer one."""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from rucket.model.errors import OperatingError
+from rucket.model.names import ID_SIZE_BYTES
+from rucket.model.records import NodeState
+from rucket.state.cluster_version import NEWEST, cluster_version
+from rucket.state.commands import RaiseClusterVersion
+from rucket.state.rows import cluster_nodes
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+    from rucket.cluster.log.replicated_log import ReplicatedLog
+    from rucket.model.records import ClusterNode
+    from rucket.ports.index import IndexReader
+    from rucket.ports.random import Random
+    from rucket.ports.tasks import Tasks
+    from rucket.store.store import Store
+
+LOOK_S: Final = 1.0
+
+_logger = logging.getLogger(__name__)
+
+
+async def raise_alone(
+    store: Store, index: IndexReader, random: Random, version: int = NEWEST
+) -> None:
+    """For a server on its own, which announces `version`."""
+    with index.snapshot() as snapshot:
+        current = cluster_version(snapshot)
+    if current < version:
+        await store.commit(RaiseClusterVersion(random.token_bytes(ID_SIZE_BYTES), version))
+
+
+@dataclass(frozen=True, slots=True)
+class NodeOfCluster:
+    """The versions that a node knows.
+
+    Attributes:
+        versions: the cluster version that each other node announces, by its last hello.
+        version: that this node announces.
+    """
+
+    name: str
+    log: ReplicatedLog
+    versions: Mapping[str, int]
+    version: int = NEWEST
+
+
+async def raise_with_others(
+    tasks: Tasks, store: Store, index: IndexReader, random: Random, node: NodeOfCluster
+) -> None:
+    """For a node of several: the leader proposes the version that it announces once all nodes
+    announce that, too. Returns when it counts.
+    """
+    told: set[str] = set()
+    while True:
+        await tasks.sleep(LOOK_S)
+        with index.snapshot() as snapshot:
+            current = cluster_version(snapshot)
+            if current >= node.version:
+                return
+            nodes = cluster_nodes(snapshot)
+        if not (node.log.leads and nodes):
+            continue
+        older = _older_nodes(nodes, node)
+        if not older:
+            try:
+                commit_id = random.token_bytes(ID_SIZE_BYTES)
+                await store.commit(RaiseClusterVersion(commit_id, node.version))
+            except OperatingError as error:
+                _logger.debug("the cluster version can't be raised now: %s", error)
+            else:
+                _logger.info(
+                    "all nodes run a release that knows cluster version %d: the cluster "
+                    "uses it from now on",
+                    node.version,
+                )
+        elif older != told:
+            told = older
+            _logger.info(
+                "the cluster version stays %d until these nodes run this release, too, or, with "
+                "storage.finish_upgrades set to manual, until rucket cluster finish-upgrade: %s",
+                current,
+                ", ".join(sorted(older)),
+            )
+
+
+def _older_nodes(nodes: Iterable[ClusterNode], node: NodeOfCluster) -> set[str]:
+    """The nodes that don't announce the version of this one, or haven't since it was started. A
+    connected node counts before the cluster knows it; a node that has left no longer counts.
+    """
+    gone = {each.name for each in nodes if each.state is NodeState.GONE}
+    needed = {each.name for each in nodes} | node.versions.keys()
+    needed = (needed - gone | node.log.members) - {node.name}
+    return {name for name in needed if node.versions.get(name, 0) < node.version}

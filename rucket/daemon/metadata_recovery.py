@@ -1,0 +1,170 @@
+"""Sources for damaged metadata of a node: its own log and checkpoints, else the other nodes. They
+are checked before anything is set aside (`rucket.datadir.damaged_metadata`).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from rucket.cluster.consensus.journal import Journal
+from rucket.cluster.consensus.messages import Greeting, decode_envelopes, encode_envelope
+from rucket.cluster.log.consensus_state import ClusterMemory
+from rucket.cluster.log.links import node_of
+from rucket.daemon.wiring.replicated_log import addresses_of, connect_members
+from rucket.datadir.damaged_metadata import note_damage, set_aside_before
+from rucket.disk.os_disk import OsDisk
+from rucket.model.errors import CorruptionError
+from rucket.ports.transport import ConnectionLostError
+from rucket.recovery.verify import can_be_rebuilt
+from rucket.runtime.system import SystemClock
+from rucket.store.checkpoints.files import list_checkpoints
+from rucket.store.wal.reader import check_log, read_segments
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable
+
+    from rucket.config.settings import Settings
+    from rucket.daemon.child import StopSignal
+    from rucket.datadir.damaged_metadata import DamagedMetadataError
+    from rucket.datadir.data_directory import DataDirectory
+    from rucket.ports.disk import Disk
+    from rucket.ports.member_transport import MemberTransport
+
+SET_ASIDE_MAX: Final = 3
+"""A disk that has damaged metadata so often isn't trusted any more."""
+
+_LOOK_S: Final = 1.0
+_GREETING_S_MAX: Final = 5.0
+
+_logger = logging.getLogger(__name__)
+
+
+async def await_refill(settings: Settings, damage: DamagedMetadataError, stop: StopSignal) -> None:
+    """Notes that damaged metadata is to be set aside, once other nodes can replace it. Returns
+    without it where this node belongs to no cluster, or is told to stop.
+    """
+    disk, directory = OsDisk(), settings.storage.directory
+    journal = _read_journal(disk, directory.journal)
+    if journal is None:
+        return
+    kept = set_aside_before(directory, disk)
+    if len(kept) >= SET_ASIDE_MAX:
+        _logger.error(
+            "the metadata of this node has been damaged %d times: replace its disk, or remove %s "
+            "if the cause is known and its files aren't needed",
+            len(kept) + 1,
+            ", ".join(kept),
+        )
+        return
+    is_tried = ["index"] in kept.values()
+    if not is_tried and await asyncio.to_thread(can_build_index, directory, disk):
+        _logger.error(
+            "%s. No repair is needed: the index is set aside, and built again from this node's log",
+            damage,
+        )
+        note_damage(directory, disk, has_log=False)
+        return
+    looking = asyncio.ensure_future(_await_majority(settings, damage, journal))
+    stopping = asyncio.ensure_future(stop.wait())
+    await asyncio.wait({looking, stopping}, return_when=asyncio.FIRST_COMPLETED)
+    stopping.cancel()
+    if looking.done():
+        looking.result()
+        note_damage(directory, disk, has_log=True)
+    looking.cancel()
+
+
+def can_build_index(directory: DataDirectory, disk: Disk) -> bool:
+    """Whether the log is whole, and goes back to the first command or to a checkpoint. Blocks."""
+    log = check_log(disk, directory.log)
+    checkpoints = list_checkpoints(disk, directory.checkpoints)
+    return bool(log.segment_count) and can_be_rebuilt(log, checkpoints)
+
+
+def _read_journal(disk: Disk, directory: str) -> Journal | None:
+    """The readable part of a node's journal; None where this node never belonged to a cluster."""
+    journal = Journal()
+    entries = (
+        entry
+        for reading in read_segments(disk, directory)
+        for _, frame in reading.frames
+        for entry in frame.entries
+    )
+    is_damaged = False
+    try:
+        journal.load(entries)
+    except CorruptionError:
+        journal, is_damaged = Journal(), True
+    memory = ClusterMemory(disk, directory)
+    memory.load()
+    had_data = is_damaged or memory.had_data or journal.members_at(journal.last_index)
+    return journal if had_data else None
+
+
+async def _await_majority(
+    settings: Settings, damage: DamagedMetadataError, journal: Journal
+) -> None:
+    known = max(journal.commit_index, journal.first_index)
+    last = journal.sequence_number_at(min(known, journal.last_index))
+    addresses = addresses_of(settings.cluster)
+    transport = connect_members(
+        settings.cluster, addresses, SystemClock(), settings.storage.directory
+    )
+    own = settings.cluster.node_id
+    others = sorted(settings.cluster.members.keys() - {own})
+    # The greeting has no number and no journal: no node counts on it.
+    greeting = Greeting(f"{own}/", (), max(1, last), had_data=True)
+    said = ""
+    while True:
+        asked = (_greeting_of(transport, name, greeting) for name in others)
+        greetings = [each for each in await asyncio.gather(*asked) if each is not None]
+        voters, whole = whole_voters(greetings, last)
+        if len(whole) * 2 > len(voters):
+            _logger.error(
+                "%s. No repair is needed: log and index are set aside, and filled again by the "
+                "other nodes. Blobs stay",
+                damage,
+            )
+            return
+        there = ", ".join(sorted(map(node_of, whole))) or "none"
+        if said != (said := there):
+            _logger.error(
+                "%s. Nothing was changed. This node waits for the others to fill it, which takes "
+                "a majority of the voters with whole data; running now: %s. Start the others. "
+                "Only if too many are damaged or lost for good, repair the node with the most "
+                "data: rucket verify says what each has",
+                damage,
+                there,
+            )
+        await asyncio.sleep(_LOOK_S)
+
+
+async def _greeting_of(transport: MemberTransport, node: str, own: Greeting) -> Greeting | None:
+    """The greeting of another node; None if it doesn't answer."""
+    with suppress(ConnectionLostError, TimeoutError):
+        connection = await transport.connect(node)
+        try:
+            connection.send(encode_envelope((0, own)))
+            messages = await asyncio.wait_for(connection.receive(), _GREETING_S_MAX)
+            (_, message), *_ = decode_envelopes(messages)
+            return message if isinstance(message, Greeting) else None
+        finally:
+            connection.close()
+    return None
+
+
+def whole_voters(greetings: Iterable[Greeting], last: int) -> tuple[Collection[str], set[str]]:
+    """The voters of a cluster, as the node with the newest data knows them, and the voters among
+    `greetings` that have the command `last`.
+    """
+    with_region = sorted(
+        (each for each in greetings if each.members), key=lambda each: each.sequence_number
+    )
+    if not with_region:
+        return (), set()
+    voters = with_region[-1].members
+    whole = {each.name for each in with_region if each.sequence_number >= last}
+    return voters, whole.intersection(voters)

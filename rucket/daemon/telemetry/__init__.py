@@ -1,0 +1,1 @@
+"""Per-request telemetry in a gateway process: access logs, metrics and traces."""

@@ -1,0 +1,142 @@
+"""The access log: one line a request, cheap enough for every request.
+
+`AccessLog.write` formats into memory and never waits; `AccessLog.flush`, which may wait for whoever
+reads the log, is for a task of the caller, off the event loop, every `FLUSH_INTERVAL_S`. Between
+the two lies a bounded buffer: when the reader is too slow, lines are dropped and counted, and no
+request waits.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections import deque
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from rucket.observe.log import STANDARD_ERROR
+from rucket.observe.redaction import redact_target
+
+if TYPE_CHECKING:
+    from rucket.ports.clock import Clock
+    from rucket.wire.s3.protocol.request_observer import RequestReport
+
+FLUSH_INTERVAL_S: Final = 0.1
+LINES_MAX: Final = 20_000
+TARGET_LENGTH_MAX: Final = 2048
+
+# Writes to a pipe up to this size aren't mixed with those of other processes (PIPE_BUF).
+_WRITE_SIZE_BYTES_MAX: Final = 4096
+
+_MS: Final = 1000
+
+
+class AccessLog:
+    """Lines about requests.
+
+    Args:
+        clock: stamps what the log says of itself.
+        process: the name that every line carries.
+        pretty: lines for people; else JSON.
+    """
+
+    def __init__(
+        self, clock: Clock, process: str, *, pretty: bool, descriptor: int = STANDARD_ERROR
+    ) -> None:
+        self._clock = clock
+        self._process = process
+        self._descriptor = descriptor
+        self._format = self._format_pretty if pretty else self._format_json
+        self._lines: deque[bytes] = deque()
+        self._dropped = 0
+        self._second = -1
+        self._second_text = ""
+        self._encode = msgspec.json.Encoder().encode
+
+    def write(self, request: RequestReport) -> None:
+        """Adds a line about `request`."""
+        if len(self._lines) < LINES_MAX:
+            self._lines.append(self._format(request))
+        else:
+            self._dropped += 1
+
+    def flush(self) -> None:
+        """Writes out what has gathered; may wait for whoever reads the log."""
+        dropped, self._dropped = self._dropped, 0
+        if dropped:
+            self._lines.append(self._dropped_line(dropped))
+        chunk: list[bytes] = []
+        size_bytes = 0
+        for _ in range(len(self._lines)):
+            line = self._lines.popleft()
+            if chunk and size_bytes + len(line) > _WRITE_SIZE_BYTES_MAX:
+                self._write_out(chunk)
+                chunk, size_bytes = [], 0
+            chunk.append(line)
+            size_bytes += len(line)
+        if chunk:
+            self._write_out(chunk)
+
+    def _write_out(self, lines: list[bytes]) -> None:
+        with contextlib.suppress(OSError):  # a log that can't be written doesn't stop the server
+            os.write(self._descriptor, b"".join(lines))
+
+    def _format_json(self, request: RequestReport) -> bytes:
+        fields = {
+            "timestamp": self._timestamp(request.finished_ms),
+            "level": "info",
+            "process": self._process,
+            "event": "request",
+            "request_id": request.request_id,
+            "remote": request.remote,
+            "access_key_id": request.access_key_id,
+            "operation": request.operation,
+            "method": request.method,
+            "target": _loggable_target(request.target),
+            "status": request.status,
+            "error_code": request.error_code,
+            "request_bytes": request.request_bytes,
+            "response_bytes": request.response_bytes,
+            "duration_ms": round(request.duration_s * _MS, 3),
+        }
+        if request.trace_id:
+            fields["trace_id"] = request.trace_id
+        return self._encode(fields) + b"\n"
+
+    def _format_pretty(self, request: RequestReport) -> bytes:
+        line = (
+            f"{self._timestamp(request.finished_ms)} info     {self._process:<12} {request.status} "
+            f"{request.method} {_loggable_target(request.target)}  {request.operation} "
+            f"{request.error_code or 'ok'}  {request.duration_s * _MS:.1f}ms "
+            f"in={request.request_bytes} out={request.response_bytes} from={request.remote} "
+            f"key={request.access_key_id or '-'} request_id={request.request_id}"
+        )
+        if request.trace_id:
+            line += f" trace_id={request.trace_id}"
+        # What a client sent must not look like a line of ours.
+        return f"{line if line.isprintable() else ascii(line)[1:-1]}\n".encode()
+
+    def _dropped_line(self, count: int) -> bytes:
+        event = "access log lines dropped: the log is read too slowly"
+        if self._format == self._format_pretty:
+            head = f"{self._timestamp(self._clock.wall_ms())} warning  {self._process:<12}"
+            return f"{head} {event}  count={count}\n".encode()
+        now = self._timestamp(self._clock.wall_ms())
+        fields = {"timestamp": now, "level": "warning", "process": self._process}
+        return self._encode({**fields, "event": event, "count": count}) + b"\n"
+
+    def _timestamp(self, moment_ms: int) -> str:
+        second, millisecond = divmod(moment_ms, _MS)
+        if second != self._second:
+            moment = datetime.fromtimestamp(second, UTC)
+            self._second_text = moment.strftime("%Y-%m-%dT%H:%M:%S")
+            self._second = second
+        return f"{self._second_text}.{millisecond:03d}Z"
+
+
+def _loggable_target(target: str) -> str:
+    if len(target) > TARGET_LENGTH_MAX:
+        target = f"{target[:TARGET_LENGTH_MAX]}..."
+    return redact_target(target) if "?" in target else target

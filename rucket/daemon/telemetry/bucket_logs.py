@@ -1,0 +1,75 @@
+"""Access logs of buckets: written by a gateway process.
+
+Lines are made on the event loop, of many requests together, and written by a thread. Their backlog
+is bounded: further lines are dropped and counted, and no request waits.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING, Final
+
+from rucket.model.errors import OperatingError
+from rucket.observe.job_metrics import AccessLogMetrics
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rucket.store.access_log_spool import AccessLogWriter
+    from rucket.wire.s3.protocol.request_observer import RequestReport
+    from rucket.wire.s3.server_access_log import ServerAccessLog
+
+_WAITING_BYTES_MAX: Final = 4 * 1024 * 1024
+
+_logger = logging.getLogger(__name__)
+
+
+class BucketLogs:
+    """The log lines of one process's requests."""
+
+    def __init__(self, log: ServerAccessLog, writer: AccessLogWriter) -> None:
+        self._log = log
+        self._writer = writer
+        self._metrics = AccessLogMetrics()
+        self._waiting: list[bytes] = []
+        self._waiting_bytes = 0
+        self._is_failing = False
+
+    def take(self, reports: Sequence[RequestReport]) -> None:
+        """Makes the lines of some requests."""
+        try:
+            lines = self._log.lines(reports)
+        except OperatingError as error:
+            _logger.warning("%d requests are in no bucket's access log: %s", len(reports), error)
+            return
+        if not lines:
+            return
+        if self._waiting_bytes >= _WAITING_BYTES_MAX:
+            self._metrics.dropped(len(lines))
+            return
+        self._waiting += lines
+        self._waiting_bytes += sum(map(len, lines))
+
+    def flush(self) -> None:
+        """Writes the waiting lines. Blocks."""
+        lines, self._waiting, self._waiting_bytes = self._waiting, [], 0
+        try:
+            if not lines:
+                self._writer.finish_if_due()
+            elif not self._writer.write(lines):
+                self._note_dropped(lines, "too much waits for being delivered")
+            else:
+                self._is_failing = False
+        except OperatingError as error:
+            self._note_dropped(lines, str(error))
+
+    def close(self) -> None:
+        """Writes the rest. Blocks."""
+        self.flush()
+        self._writer.finish()
+
+    def _note_dropped(self, lines: Sequence[bytes], reason: str) -> None:
+        self._metrics.dropped(len(lines))
+        if not self._is_failing:
+            self._is_failing = True
+            _logger.warning("lines of buckets' access logs are dropped: %s", reason)

@@ -1,0 +1,90 @@
+"""Refused requests in the log, with the reason: a wrong secret, an unknown key, a clock.
+
+A client shows its users no more than a code, and they ask the operator. One line is enough for all
+requests of a key from an address that are refused for one reason within a while; it says how many
+came since the last one.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from typing import TYPE_CHECKING, Final, NamedTuple
+from urllib.parse import unquote
+
+if TYPE_CHECKING:
+    from rucket.wire.s3.protocol.request_observer import RequestReport
+
+LOG_INTERVAL_S: Final = 60.0
+KNOWN_MAX: Final = 1000
+"""More culprits at a time than that aren't told apart."""
+
+LINES_MAX: Final = 100
+"""Within `LOG_INTERVAL_S`: a client may try one key after the other."""
+
+_REASONS: Final = {
+    "SignatureDoesNotMatch": "the client's secret key is wrong, or a proxy changes its requests",
+    "InvalidAccessKeyId": "no user has this access key",
+    "RequestTimeTooSkewed": "the clocks of client and server are more than 15 minutes apart",
+    "ExpiredToken": "the session has ended",
+    "InvalidToken": "the session token isn't valid",
+}
+_CREDENTIAL: Final = re.compile(r"Credential=([^/,\s]+)|^AWS ([^:\s]+):")
+_CREDENTIAL_IN_URL: Final = re.compile(r"[?&](?:X-Amz-Credential|AWSAccessKeyId)=([^&/%]+)")
+_KEY_LENGTH_MAX: Final = 128
+
+_logger = logging.getLogger(__name__)
+
+
+class _Culprit(NamedTuple):
+    error_code: str
+    access_key_id: str
+    remote: str
+
+
+class RefusedRequests:
+    """Logs them."""
+
+    def __init__(self) -> None:
+        self._told: dict[_Culprit, tuple[float, int]] = {}  # when, and how many came since
+        self._counted_from_s, self._line_count = 0.0, 0
+
+    def take(self, report: RequestReport) -> None:
+        """A request is over."""
+        if report.error_code not in _REASONS:
+            return
+        now_s = report.finished_ms / 1000
+        culprit = _Culprit(report.error_code, claimed_key(report), report.remote)
+        told_s, count = self._told.get(culprit, (-LOG_INTERVAL_S, 0))
+        if abs(now_s - told_s) < LOG_INTERVAL_S:
+            self._told[culprit] = told_s, count + 1
+            return
+        if len(self._told) >= KNOWN_MAX:
+            self._told.clear()
+        self._told[culprit] = now_s, 0
+        if abs(now_s - self._counted_from_s) >= LOG_INTERVAL_S:
+            self._counted_from_s, self._line_count = now_s, 0
+        self._line_count += 1
+        if self._line_count == LINES_MAX:
+            _logger.warning("%d lines on refused requests within a minute: no more now", LINES_MAX)
+        if self._line_count >= LINES_MAX:
+            return
+        _logger.warning(
+            "%s with access key %s from %s is refused with %s: %s%s (request id %s)",
+            report.operation,
+            culprit.access_key_id or "(none)",
+            report.remote,
+            report.error_code,
+            _REASONS[report.error_code],
+            f"; {count} more since the last such line" if count else "",
+            report.request_id,
+        )
+
+
+def claimed_key(report: RequestReport) -> str:
+    """The access key that a request names, whether or not it is the sender's."""
+    found = _CREDENTIAL.search(report.headers.get("authorization", ""))
+    key = (found[1] or found[2]) if found else report.access_key_id
+    if not key and (in_url := _CREDENTIAL_IN_URL.search(report.target)):
+        key = unquote(in_url[1])
+    return (key if key.isprintable() else ascii(key)[1:-1])[:_KEY_LENGTH_MAX]

@@ -1,0 +1,100 @@
+"""Hears of every request of a gateway process: for metrics, the access log and the error log."""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING, NoReturn
+
+from typing_extensions import override
+
+from rucket.daemon.telemetry.access_log import FLUSH_INTERVAL_S, AccessLog
+from rucket.daemon.telemetry.rejected_requests import RefusedRequests
+from rucket.observe.log import process_name
+from rucket.observe.metrics import FOLD_INTERVAL_S, RequestMetrics
+from rucket.wire.s3.protocol.request_observer import RequestObserver
+
+if TYPE_CHECKING:
+    from rucket.daemon.telemetry.bucket_logs import BucketLogs
+    from rucket.ports.clock import Clock
+    from rucket.ports.tasks import Tasks
+    from rucket.wire.s3.protocol.request_observer import RequestReport
+
+QUIET_OPERATIONS = frozenset({"Health"})
+"""Load balancers ask for them all the time: neither the log nor traces have them."""
+
+_REPORTS_TOGETHER = 64
+
+_logger = logging.getLogger(__name__)
+
+
+class RequestRecorder(RequestObserver):
+    """The `RequestObserver` of a gateway process.
+
+    Args:
+        log_requests: whether there is an access log; health checks never are in it.
+        bucket_logs: the logs that buckets have of their own.
+    """
+
+    def __init__(
+        self, clock: Clock, *, log_requests: bool, pretty: bool, bucket_logs: BucketLogs
+    ) -> None:
+        self._clock = clock
+        self._metrics = RequestMetrics()
+        self._access_log = AccessLog(clock, process_name(), pretty=pretty) if log_requests else None
+        self._bucket_logs = bucket_logs
+        self._refused = RefusedRequests()
+        self._reports: list[RequestReport] = []
+
+    @override
+    def finished(self, report: RequestReport) -> None:
+        self._reports.append(report)
+        if len(self._reports) >= _REPORTS_TOGETHER:
+            self._record()
+
+    def _record(self) -> None:
+        """Counts and logs the gathered requests: cheaper one after the other than each between two
+        requests, when the processor has other code and data at hand.
+        """
+        reports, self._reports = self._reports, []
+        for report in reports:
+            self._metrics.observe(
+                report.operation,
+                report.status,
+                report.duration_s,
+                report.request_bytes,
+                report.response_bytes,
+                report.error_code,
+            )
+            if report.error_code:
+                self._refused.take(report)
+            if self._access_log is not None and report.operation not in QUIET_OPERATIONS:
+                self._access_log.write(report)
+        self._bucket_logs.take(reports)
+
+    @override
+    def crashed(self, request_id: str, operation: str, error: Exception) -> None:
+        _logger.error("%s failed, request id %s", operation, request_id, exc_info=error)
+
+    async def run(self, tasks: Tasks) -> NoReturn:
+        """Writes out the gathered requests, now and then, until it is cancelled."""
+        folded_s = self._clock.monotonic_s()
+        while True:
+            await tasks.sleep(FLUSH_INTERVAL_S)
+            self._record()
+            if self._clock.monotonic_s() - folded_s >= FOLD_INTERVAL_S:
+                folded_s = self._clock.monotonic_s()
+                self._metrics.fold()
+            await tasks.run_blocking(self._flush)
+
+    def _flush(self) -> None:
+        if self._access_log is not None:
+            self._access_log.flush()
+        self._bucket_logs.flush()
+
+    def close(self) -> None:
+        """Writes out the rest."""
+        self._record()
+        self._metrics.fold()
+        if self._access_log is not None:
+            self._access_log.flush()
+        self._bucket_logs.close()

@@ -1,0 +1,1 @@
+"""Builds the components of each process and connects ports to their implementations."""

@@ -1,0 +1,74 @@
+"""Bucket replication, in the maintenance process: a follower of the log for each target."""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING, Final
+
+from rucket.jobs.bucket_replication.following import Follower, replication_job, unknown_targets_job
+from rucket.jobs.bucket_replication.large_objects import LARGE_SIZE_BYTES_MIN, LargeObjects
+from rucket.jobs.bucket_replication.local_target import LocalTarget
+from rucket.jobs.bucket_replication.sending import Lanes, Sender
+from rucket.jobs.stream_backlog import BacklogWatch
+from rucket.jobs.throttle import Throttle
+from rucket.net.http_client import HttpClient
+from rucket.net.http_peer import PooledPeer
+from rucket.observe.replication_metrics import ReplicationMetrics
+from rucket.runtime.system_threads import SystemThreads
+from rucket.wire.s3_client.peer import S3Peer
+from rucket.wire.s3_client.replication_target import RemoteTarget
+from rucket.wire.sigv4.signer import SigningCredentials
+
+if TYPE_CHECKING:
+    from rucket.config.settings import Settings
+    from rucket.daemon.wiring.job_resources import JobResources
+    from rucket.jobs.runner import Job
+    from rucket.service.bucket_replication.targets import ReplicaTarget
+    from rucket.service.gateway import Gateway
+
+LARGE_OBJECTS_AT_ONCE: Final = 2
+"""The number of large objects that are sent to a target beside the others."""
+
+
+def build_replication(
+    settings: Settings, gateway: Gateway, resources: JobResources
+) -> tuple[list[Job], list[BacklogWatch]]:
+    """The jobs that replicate to this server's own buckets and to each configured target, and warn
+    of rules for unknown ones; and the watches of their backlogs.
+
+    Raises:
+        ConfigurationError: a target's certificates can't be read.
+    """
+    chosen, metrics = settings.replication, ReplicationMetrics()
+    throttle = Throttle(gateway.clock, SystemThreads(), chosen.max_bytes_per_s)
+    jobs, backlogs = [unknown_targets_job(gateway)], []
+    for target in (None, *chosen.targets):
+        name = "" if target is None else target.name
+        large_count = 0 if target is None else LARGE_OBJECTS_AT_ONCE
+        tails = resources.open_log(), resources.open_log()
+        # Of its own: a target may be slow.
+        thread_count = 1 if target is None else chosen.objects_at_once + large_count + 1
+        tasks = settings.tracing.make_tasks(thread_count)
+        place: ReplicaTarget = LocalTarget(gateway)
+        lanes = Lanes(math.inf)
+        if target is not None:
+            client = HttpClient(target.url, chosen.timeout_s, target.tls(), clock=gateway.clock)
+            credentials = SigningCredentials(
+                target.access_key, target.secret_key.get_secret_value(), target.region
+            )
+            peer = resources.keep(PooledPeer(client))
+            s3 = S3Peer(peer, credentials, tasks, gateway.clock)
+            place = RemoteTarget(gateway, name, s3, throttle.wait_s)
+            lanes = Lanes(LARGE_SIZE_BYTES_MIN)
+        resources.keep(tasks)
+        observer = metrics.of_target(name)
+        sender = Sender(gateway, name, place, observer, chosen.objects_at_once, lanes)
+        follower, large_objects = Follower(sender, tails[0], tasks), LargeObjects(sender)
+        backlogs.append(BacklogWatch(gateway, tasks, follower, tails[1]))
+        title = name or "this server"
+        jobs.append(replication_job(title, follower.step, observer))
+        jobs += [
+            replication_job(f"{title}, large objects {number}", large_objects.step, observer)
+            for number in range(1, large_count + 1)
+        ]
+    return jobs, backlogs

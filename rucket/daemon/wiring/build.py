@@ -1,0 +1,641 @@
+"""Puts the parts together. The one module that knows every layer: it decides which port is which.
+
+node          Store over Wal and SqliteIndex, behind CommitServer
+gateway       the S3 application over RemoteCommits, SqliteIndexReader and NodeBlobs
+maintenance   the collection of garbage over the same three, the scrubber, checkpoints, compaction
+              and events
+"""
+
+from __future__ import annotations
+
+import hashlib
+import ipaddress
+import math
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TYPE_CHECKING
+
+from rucket.cluster.blobs.repair_backlog import ClusterRepairBacklog
+from rucket.cluster.blobs.replica_readers import LocalBlobs
+from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
+from rucket.cluster.fullness import is_full_alone
+from rucket.cluster.log.history_reader import ClusterLog
+from rucket.cluster.log.snapshot_install import begin_with_seed
+from rucket.daemon.telemetry.bucket_logs import BucketLogs
+from rucket.daemon.telemetry.request_tracing import TracedCommits
+from rucket.daemon.version import VERSION
+from rucket.daemon.wiring.regions import build_peers, connect_regions
+from rucket.daemon.wiring.replicas import ClusterParts, connect_cluster
+from rucket.daemon.wiring.replicated_log import (
+    WHEN_TOLD,
+    MemberLog,
+    build_member_log,
+    shared_sealing_key,
+)
+from rucket.datadir.damaged_metadata import finding_damage
+from rucket.datadir.format_upgrade import FormatRaiser
+from rucket.datadir.key_registry import KeyRegister
+from rucket.datadir.run_files import (
+    JobsOfNodes,
+    absent_copies_file,
+    jobs_file,
+    repair_work_file,
+)
+from rucket.devices.administration import DeviceAdministration
+from rucket.devices.node_devices import (
+    CompactionOfDevice,
+    DeviceWatch,
+    DrainOfDevice,
+    NodeDevices,
+    open_node_devices,
+)
+from rucket.disk.os_disk import OsDisk
+from rucket.jobs.access_logs import LogDelivery
+from rucket.jobs.compaction import PacedCompaction, named_blobs
+from rucket.jobs.event_delivery import STREAM as EVENTS
+from rucket.jobs.event_delivery import EventDelivery, end_of_events_job
+from rucket.jobs.key_rotation import KeyRotation
+from rucket.jobs.log_follower import NOTED_FROM_VERSION, FollowerPorts, LogFollower
+from rucket.jobs.scrub_findings import FindingKind
+from rucket.jobs.scrubbing import Scrubber, ScrubPace, ScrubPorts
+from rucket.model.commit_ids import rank_of
+from rucket.model.errors import CorruptionError
+from rucket.net.commit_server import CommitServer
+from rucket.net.remote_commits import RemoteCommits
+from rucket.net.unix_sockets import UnixSockets
+from rucket.net.webhook import Webhook, WebhookTarget
+from rucket.observe.device_metrics import DrainMetrics, PackedMetrics
+from rucket.observe.job_metrics import AccessLogMetrics, EventMetrics, RotationMetrics, ScrubMetrics
+from rucket.observe.metrics import WalMetrics
+from rucket.ports.jobs import JobName
+from rucket.runtime.asyncio_tasks import AsyncioTasks
+from rucket.runtime.system import SystemClock, SystemRandom, disk_read_count
+from rucket.runtime.system_threads import SystemThreads
+from rucket.service.encryption.object_encryption import ObjectEncryption
+from rucket.service.gateway import Gateway, HostNames, ServiceSettings
+from rucket.service.geo.coordination import RegionCoordinator
+from rucket.service.geo.global_writes import GlobalWrites
+from rucket.service.geo.outgoing import OutgoingChanges
+from rucket.service.geo.own_region import CommitsOfRegion
+from rucket.service.open_readers import OpenReaders
+from rucket.service.upload_memory import UploadMemory
+from rucket.state.rows import applied_position
+from rucket.store.access_log_spool import AccessLogSpool, AccessLogWriter, SpoolLimits
+from rucket.store.blobs.blob_ids import packed_id_prefix
+from rucket.store.blobs.packed.compactor import Compactor
+from rucket.store.checkpoints.files import list_checkpoints
+from rucket.store.checkpoints.keeping import LogNeededByCheckpoints
+from rucket.store.index.caching_reader import RememberingReader
+from rucket.store.index.offloading_reader import SqlitePatientReader
+from rucket.store.index.replacement import finish_replacement
+from rucket.store.index.sqlite_index import FreshIndexReader, SqliteIndex, SqliteIndexReader
+from rucket.store.index.stamping_index import StampingIndex
+from rucket.store.lease_files import LeaseFile, LeaseFiles
+from rucket.store.log_cursors import LogCursors, LogNeededByCursors, LogNeededByStreams
+from rucket.store.read_lease import ReadLease
+from rucket.store.rebuilding import CheckpointSource
+from rucket.store.reserve import Reserve
+from rucket.store.scrub_cursor_file import ScrubCursorFile
+from rucket.store.store import Store
+from rucket.store.sync_strategy import ALWAYS, SyncMode
+from rucket.store.wal.reader import log_extent
+from rucket.store.wal.segment_files import segment_names
+from rucket.store.wal.tail import LogTail
+from rucket.store.wal.wal import Wal
+from rucket.wire.s3.server_access_log import ServerAccessLog
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rucket.config.settings import Settings
+    from rucket.daemon.wiring.job_resources import JobResources
+    from rucket.datadir.data_directory import DataDirectory
+    from rucket.jobs.runner import Job
+    from rucket.jobs.scrubbing import IndexRepairer
+    from rucket.jobs.throttle import Throttle
+    from rucket.model.names import BlobId
+    from rucket.net.region_client import RegionClient
+    from rucket.ports.blobs import Blobs
+    from rucket.ports.commits import Commits
+    from rucket.ports.index import IndexReader
+    from rucket.store.blobs.node_blobs import NodeBlobs
+    from rucket.store.blobs.packed.packed_blobs import PackedBlobs
+    from rucket.store.index.row_stamps import RowStamps
+    from rucket.store.sync_strategy import SyncStrategy
+
+_NODE_THREAD_COUNT = 4
+_GATEWAY_THREAD_COUNT = 8
+_MAINTENANCE_THREAD_COUNT = 8  # one for each job: a slow device holds up only its own
+_LEASE_NAME_SIZE_BYTES = 8
+_MS_PER_S = 1000
+_SECONDS_PER_DAY = 24 * 60 * 60
+_STRUCTURE_CHECKED_BYTES_MAX = 1 << 30  # a few seconds, which can't be slowed down
+
+
+@dataclass(frozen=True, slots=True)
+class NodeParts:
+    """The node process.
+
+    Attributes:
+        blobs: nothing but a look at whether there are any.
+        is_synced_later: whether a power cut may take acknowledged writes from the log.
+        member: the log as it is shared with others; None for a node on its own.
+    """
+
+    disk: OsDisk
+    blobs: NodeBlobs
+    is_synced_later: bool
+    directory: DataDirectory
+    formats: FormatRaiser
+    tasks: AsyncioTasks
+    log: Wal
+    index: StampingIndex
+    store: Store
+    server: CommitServer
+    member: MemberLog | None
+    reserve: Reserve
+
+    def begin_with_seed(self) -> None:
+        """Replaces log and index by a checkpoint that another node has sent, if there is one. To be
+        called before anything else. Blocks.
+
+        Raises:
+            CorruptionError: it isn't what was written.
+        """
+        if self.member is not None:
+            begin_with_seed(self.disk, self.member.places, self.index, SystemRandom())
+
+    def open(self) -> int:
+        """Opens the log and recovers; returns how many records were replayed. Blocks.
+
+        Raises:
+            CorruptionError: log or index aren't what was written, or have lost something. Nothing
+                was changed.
+        """
+        self._refuse_emptied_log()
+        if self.member is None:
+            self.log.open()
+        else:
+            self._fill_new_index()
+            with self.index.snapshot() as snapshot:
+                position = applied_position(snapshot)
+            self.member.log.open(*position)
+        with self.index.snapshot() as snapshot:
+            self.formats.check(snapshot)
+        return self.store.recover(self._known_durable())
+
+    def _fill_new_index(self) -> None:
+        """Begins with a checkpoint where a damaged index was set aside, and the log doesn't go back
+        to the first command.
+        """
+        with self.index.snapshot() as snapshot:
+            applied, _ = applied_position(snapshot)
+        extent = None if applied else log_extent(self.disk, self.directory.log)
+        if extent is not None and extent.first_sequence_number > 1:
+            source = CheckpointSource(self.disk, self.directory.checkpoints)
+            with self.index.transaction() as transaction:
+                source.fill(transaction, extent)
+
+    def _refuse_emptied_log(self) -> None:
+        """A log that was ever written has a segment. So a data directory that has lost its log
+        isn't taken for a new one. No gateway writes a blob before there is a bucket.
+        """
+        if segment_names(self.disk, self.directory.log):
+            return
+        with self.index.snapshot() as snapshot:
+            applied, _ = applied_position(snapshot)
+        checkpoints = list_checkpoints(self.disk, self.directory.checkpoints)
+        if applied or checkpoints or self.blobs.list_ids(None, 1):
+            repair = (
+                "rucket repair accept-index begins a new log behind what the index shows"
+                if applied
+                else "restore a backup, or see rucket rebuild-index --help"
+            )
+            raise CorruptionError(
+                "the log",
+                f"{self.directory.log} has no segment, but there is data: the index shows record "
+                f"{applied}. Nothing was changed. If segments were moved, put them back; otherwise "
+                f"{repair}",
+            )
+
+    def _known_durable(self) -> int:
+        """A record that is known to have been durable in the log: the newest that a checkpoint
+        shows. If the log is synced later, it was synced before the next checkpoint.
+        """
+        checkpoints = list_checkpoints(self.disk, self.directory.checkpoints)
+        if self.is_synced_later:
+            checkpoints = checkpoints[:-1]
+        return checkpoints[-1].position if checkpoints else 0
+
+
+def build_node(settings: Settings, row_stamps: RowStamps) -> NodeParts:
+    """Makes the data directory where it is missing, and the node over it; nothing runs yet."""
+    disk, clock, random = OsDisk(), SystemClock(), SystemRandom()
+    directory = settings.storage.directory
+    reserve = Reserve(disk, directory.root)
+    reserve.release_for_start()
+    directory.prepare(clock, random, finishes_upgrades=settings.storage.finishes_upgrades)
+    formats = FormatRaiser(directory)
+    cluster = settings.cluster
+    has_own_key = settings.auth.sealing_key is not None
+    directory.make_sealing_key(random, None if has_own_key else shared_sealing_key(cluster))
+    tasks = AsyncioTasks(_NODE_THREAD_COUNT)
+    sync = settings.storage.sync.strategy(settings.storage.sync.metadata)
+    log = Wal(
+        disk,
+        directory.log,
+        tasks,
+        clock,
+        random,
+        segment_size_bytes=settings.storage.wal.segment_size_bytes,
+        segment_age_s=settings.storage.wal.segment_age_s,
+        sync=WHEN_TOLD if cluster.is_on else sync,
+        observer=WalMetrics(),
+    )
+    member, lease = None, ReadLease(row_stamps.lease)
+    if cluster.is_on:
+        member = build_member_log(cluster, directory, log, disk, tasks, clock, random, lease)
+    finish_replacement(disk, directory.index)
+    with finding_damage(is_member=cluster.is_on):
+        index = StampingIndex(SqliteIndex(directory.index, disk), row_stamps)
+    is_synced_later = sync.mode is not SyncMode.ALWAYS
+    cursors = LogCursors(disk, directory.log_cursors)
+    store = Store(
+        log if member is None else member.log,
+        index,
+        tasks,
+        clock,
+        [
+            LogNeededByCheckpoints(disk, directory.checkpoints),
+            LogNeededByCursors(cursors, log, settings.events.backlog_bytes_max),
+            LogNeededByStreams(
+                partial(SqliteIndexReader, directory.index),
+                log,
+                settings.storage.wal.stream_backlog_bytes_max,
+                {EVENTS: settings.events.backlog_bytes_max},
+            ),
+        ],
+        CheckpointSource(disk, directory.checkpoints) if is_synced_later else None,
+        reserve,
+        formats.follow,
+        lease,
+    )
+    server = CommitServer(store, UnixSockets(), None if member is None else member.view)
+    blobs = open_node_devices(directory, settings.storage, has_others=cluster.is_on).blobs
+    return NodeParts(
+        disk=disk,
+        blobs=blobs,
+        is_synced_later=is_synced_later,
+        directory=directory,
+        formats=formats,
+        tasks=tasks,
+        log=log,
+        index=index,
+        store=store,
+        server=server,
+        member=member,
+        reserve=reserve,
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class GatewayParts:
+    """A gateway process, or the maintenance process: both work through the node."""
+
+    gateway: Gateway
+    tasks: AsyncioTasks
+    commits: RemoteCommits
+    index: SqliteIndexReader
+    devices: NodeDevices
+    cluster: ClusterParts | None
+
+
+def build_gateway(settings: Settings, row_stamps: RowStamps) -> GatewayParts:
+    """The parts of a gateway process; the node has prepared the data directory."""
+    sync = settings.storage.sync
+    return _build_client(
+        settings, row_stamps, _GATEWAY_THREAD_COUNT, sync.strategy(sync.data), answers_requests=True
+    )
+
+
+def build_maintenance(
+    settings: Settings,
+    row_stamps: RowStamps | None,
+    thread_count: int = _MAINTENANCE_THREAD_COUNT,
+) -> GatewayParts:
+    """The parts of the maintenance process; the node has prepared the data directory. Its writes
+    are always synced: nothing that was durable becomes less so. Without `row_stamps`, by which the
+    node announces changes, no rows are remembered.
+    """
+    return _build_client(settings, row_stamps, thread_count, ALWAYS, answers_requests=False)
+
+
+def build_lease(settings: Settings) -> LeaseFile:
+    """The lease by which a gateway process publishes its read floor."""
+    name = f"gateway-{SystemRandom().token_bytes(_LEASE_NAME_SIZE_BYTES).hex()}"
+    return LeaseFile(OsDisk(), settings.storage.directory.leases, name)
+
+
+def build_leases(settings: Settings) -> LeaseFiles:
+    """The reports of all gateway processes, for the maintenance process."""
+    silence_s_max = settings.storage.garbage.reader_lease_s
+    return LeaseFiles(OsDisk(), settings.storage.directory.leases, SystemClock(), silence_s_max)
+
+
+def build_bucket_logs(settings: Settings, gateway: Gateway) -> BucketLogs:
+    """The writer of buckets' access logs, in a gateway process."""
+    directory, logs = settings.storage.directory, settings.storage.access_logs
+    limits = SpoolLimits(logs.interval_s, logs.object_size_bytes, logs.backlog_bytes_max)
+    writer = AccessLogWriter(OsDisk(), directory.access_logs, gateway.clock, gateway.random, limits)
+    return BucketLogs(ServerAccessLog(gateway), writer)
+
+
+def build_log_delivery(settings: Settings, gateway: Gateway) -> LogDelivery:
+    """The delivery of access logs, in the maintenance process."""
+    spool = AccessLogSpool(OsDisk(), settings.storage.directory.access_logs)
+    return LogDelivery(gateway, spool, AccessLogMetrics())
+
+
+def build_scrubber(
+    settings: Settings,
+    gateway: Gateway,
+    replace: Callable[[BlobId], None] | None,
+    throttle: Throttle,
+    resources: JobResources,
+    index_repair: IndexRepairer,
+) -> Scrubber:
+    """The scrubber, in the maintenance process. `replace` is that of `ScrubPorts`: None for a
+    server on its own.
+    """
+    directory, index = resources.directory, resources.open_index()
+    devices = open_node_devices(directory, settings.storage, has_others=settings.cluster.is_on)
+    ports = ScrubPorts(
+        index=index,
+        index_problems=lambda: index.structure_problems(_STRUCTURE_CHECKED_BYTES_MAX),
+        blobs=devices.blobs if replace is None else LocalBlobs(devices.blobs, is_whole=False),
+        whole_blobs=devices.blobs if replace is None else LocalBlobs(devices.blobs, is_whole=True),
+        tasks=gateway.tasks,
+        clock=gateway.clock,
+        cursors=ScrubCursorFile(OsDisk(), directory.scrub_cursor),
+        quarantine=devices.quarantine,
+        observer=ScrubMetrics(FindingKind),
+        replace=replace,
+        first_share=_share_of(settings.cluster.node_id) if settings.cluster.is_on else 0.0,
+        index_repair=index_repair,
+    )
+    scrub = settings.storage.scrub
+    pace = ScrubPace(scrub.cycle_days * _SECONDS_PER_DAY, scrub.max_bytes_per_s, throttle)
+    return Scrubber(ports, pace)
+
+
+def _share_of(name: str) -> float:
+    """A number from 0 to 1 for each name, spread evenly."""
+    return int.from_bytes(hashlib.sha256(name.encode()).digest()[:4], "big") / (1 << 32)
+
+
+def build_events(settings: Settings, parts: GatewayParts, resources: JobResources) -> Job:
+    """The delivery of events, in the maintenance process; or the end of it, if none are to be
+    delivered.
+    """
+    events, gateway, directory = settings.events, parts.gateway, resources.directory
+    cursors = LogCursors(OsDisk(), directory.log_cursors)
+    if events.sink == "none":
+        cursors.remove(EVENTS)
+        return end_of_events_job(gateway)
+    identity = directory.read_identity()
+    target = WebhookTarget(
+        url=events.url.get_secret_value(),
+        secret=events.secret.get_secret_value(),
+        timeout_s=events.timeout_s,
+        region=settings.server.region,
+        node_id=identity.node_id,
+    )
+    index, tail = resources.open_index(), resources.open_log()
+    webhook = resources.keep(Webhook(target))
+    tasks = resources.keep(AsyncioTasks(1))  # of its own: a sink may take its time
+    log = tail if parts.cluster is None else ClusterLog(tail, parts.cluster.members)
+    follower = LogFollower(
+        EVENTS, FollowerPorts(index, log, gateway.commits, tasks, gateway.clock, gateway.random)
+    )
+    delivery = EventDelivery(
+        follower, webhook, EventMetrics(), tasks, events.records_per_message_max
+    )
+    # Where an earlier release has left off; a single server may go back to that one.
+    keeps_file = parts.cluster is None and identity.format_version < NOTED_FROM_VERSION
+    take_along = partial(follower.take_along, cursors, keeps_file=keeps_file)
+    return delivery.job(events.poll_interval_ms / _MS_PER_S, take_along)
+
+
+def build_rotation(settings: Settings, gateway: Gateway) -> Job | None:
+    """Brings data keys under the active master key. None if none is encrypted under a previous one.
+
+    Raises:
+        OperatingError: the list of the keys in use can't be read.
+    """
+    ring = gateway.encryption.ring
+    if ring is None:
+        return None
+    register = KeyRegister(OsDisk(), settings.storage.directory.key_register)
+    in_use = (bytes.fromhex(key.id) for key in register.read())
+    previous = tuple(key_id for key_id in in_use if key_id != ring.active.key_id)
+    if not previous:
+        return None
+    return KeyRotation(gateway, ring, RotationMetrics()).job(previous, register.remove)
+
+
+def build_compactions(
+    settings: Settings, parts: GatewayParts, throttle: Throttle, resources: JobResources
+) -> list[Job]:
+    """The jobs that free space: compaction, and emptying of devices, if there are such."""
+    devices, index = parts.devices, resources.open_index()
+    metrics = PackedMetrics()
+
+    def compactor(number: int, packed: PackedBlobs) -> CompactionOfDevice:
+        compactor = Compactor(
+            packed,
+            parts.gateway.clock,
+            lambda segment_id: named_blobs(index, packed_id_prefix(number, segment_id)),
+            settings.storage.packed.compaction_dead_ratio_min,
+            metrics.of_device(number),
+        )
+        return CompactionOfDevice(compactor, devices.marks, number)
+
+    draining = {device.number for device in devices.draining}
+    compactors = [
+        compactor(number, blobs.packed)
+        for number, blobs in devices.by_number.items()
+        if number not in draining
+    ]
+    bytes_per_s_max = settings.storage.packed.compaction_max_bytes_per_s
+    compaction = PacedCompaction(parts.tasks, compactors, bytes_per_s_max, throttle=throttle)
+    jobs = [compaction.job(JobName.COMPACTION)]
+    if devices.draining:
+        jobs.append(_build_drain(settings, parts, throttle, resources))
+    return jobs
+
+
+def _build_drain(
+    settings: Settings, parts: GatewayParts, throttle: Throttle, resources: JobResources
+) -> Job:
+    """The job that empties devices, paced as compaction is."""
+    index, metrics = resources.open_index(), DrainMetrics()
+    drains = [
+        DrainOfDevice(
+            parts.devices,
+            device,
+            resources.directory,
+            partial(named_blobs, index),
+            metrics.of_device(device.number),
+        )
+        for device in parts.devices.draining
+    ]
+    bytes_per_s_max = settings.storage.drain.max_bytes_per_s
+    return PacedCompaction(parts.tasks, drains, bytes_per_s_max, throttle=throttle).job(
+        JobName.DRAIN
+    )
+
+
+def _build_client(
+    settings: Settings,
+    row_stamps: RowStamps | None,
+    thread_count: int,
+    sync: SyncStrategy,
+    *,
+    answers_requests: bool,
+) -> GatewayParts:
+    clock, random = SystemClock(), SystemRandom()
+    directory = settings.storage.directory
+    is_traced = answers_requests and settings.tracing.is_on
+    # Calls that wait for one of several devices leave threads for calls to the others.
+    has_several = len(settings.storage.devices) > 1
+    waiting_count_max = settings.server.requests_in_flight_max * 3 // 4 if has_several else math.inf
+    make_tasks = settings.tracing.make_tasks if answers_requests else AsyncioTasks
+    tasks = make_tasks(thread_count, waiting_count_max)
+    index = SqliteIndexReader(directory.index)
+    cluster = connect_cluster(settings.cluster, index)
+    devices = open_node_devices(
+        directory,
+        settings.storage,
+        sync,
+        tasks.silence_s,
+        None if cluster is None else cluster.members.keeps_token,
+        has_others=cluster is not None,
+    )
+    service_settings = _service_settings(settings, directory, clock.wall_ms())
+    lease = ReadLease(None if row_stamps is None else row_stamps.lease)
+
+    def has_lease() -> bool:
+        return lease.is_valid(clock.monotonic_s())
+
+    commits = RemoteCommits(
+        UnixSockets(),
+        directory.node_socket,
+        tasks,
+        service_settings.commit_timeout_s,
+        directory.check_writable,
+        has_lease,
+    )
+    patient_index = None
+    looked_at: IndexReader = index
+    if answers_requests:
+        open_reader = partial(SqliteIndexReader, directory.index)
+        patient_index = SqlitePatientReader(open_reader, clock, disk_read_count)
+        looked_at = patient_index.watch(index)
+    node = TracedCommits(commits) if is_traced else commits
+    own_commits: Commits = node
+    if row_stamps is not None:
+        looked_at = RememberingReader(looked_at, row_stamps)
+    blobs: Blobs = devices.blobs
+    if cluster is not None:
+        blobs = ReplicatedBlobs(
+            devices.blobs, cluster.members, SystemThreads(), random, settings.cluster.redundancy
+        )
+    encryption = ObjectEncryption(
+        settings.storage.encryption.key_ring(),
+        is_on=settings.storage.encryption.enabled,
+        key_service=settings.storage.encryption.key_service(random),
+    )
+    distant: dict[str, RegionClient] = {}
+    coordinate: Callable[[Gateway], Commits] | None = None
+    if settings.geo.is_on:
+        own_region = settings.server.region
+        global_writes = None
+        if answers_requests:
+            distant = connect_regions(settings)
+            fresh = FreshIndexReader(partial(SqliteIndexReader, directory.index))
+            outgoing = OutgoingChanges(
+                own_region, fresh, blobs, encryption, service_settings.sealing_key
+            )
+            peers = build_peers(settings, distant)
+            global_writes = GlobalWrites(looked_at, outgoing, peers, tasks, service_settings)
+            coordinate = partial(RegionCoordinator, outgoing=outgoing, peers=peers)
+        own_commits = CommitsOfRegion(own_commits, own_region, global_writes)
+    gateway = Gateway(
+        index=looked_at,
+        commits=own_commits,
+        blobs=blobs,
+        tasks=tasks,
+        clock=clock,
+        random=random,
+        settings=service_settings,
+        encryption=encryption,
+        readers=OpenReaders(settings.storage.garbage.reader_lease_s),
+        upload_memory=UploadMemory(settings.server.body_memory_bytes_max),
+        patient_index=patient_index,
+        cluster=None if cluster is None else node,
+        repair_backlog=None
+        if cluster is None
+        else ClusterRepairBacklog(
+            cluster.members,
+            repair_work_file(directory).read,
+            absent_copies_file(directory).read,
+            devices.blobs,
+        ),
+        open_log=partial(LogTail, OsDisk(), directory.log),
+        distant=distant,
+        devices=DeviceAdministration(directory),
+        jobs=JobsOfNodes(
+            settings.cluster.node_id if settings.cluster.is_on else service_settings.node_id,
+            jobs_file(directory),
+            None if cluster is None else cluster.members,
+        ),
+        is_full_alone=None
+        if cluster is None
+        else partial(is_full_alone, DeviceWatch(directory.root), cluster.members),
+    )
+    if coordinate is not None:
+        gateway = replace(gateway, commits=coordinate(gateway))
+    return GatewayParts(gateway, tasks, commits, index, devices, cluster)
+
+
+def _service_settings(settings: Settings, directory: DataDirectory, now_ms: int) -> ServiceSettings:
+    own_region = settings.server.region
+    return ServiceSettings(
+        region=settings.server.region,
+        host_names=HostNames(
+            domains=settings.server.domains,
+            custom_domains=settings.server.custom_domains,
+            website_domains=settings.server.website_domains,
+            custom_website_domains=settings.server.custom_website_domains,
+        ),
+        public_url=settings.server.public_url,
+        users=settings.auth.configured_users(),
+        sealing_key=settings.auth.sealing_key_bytes or directory.read_sealing_key(),
+        version=VERSION,
+        node_id=directory.read_identity().node_id,
+        started_at_ms=now_ms,
+        admin_networks=tuple(map(ipaddress.ip_network, settings.server.admin_networks)),
+        body_size_bytes_max=settings.server.max_body_size_bytes,
+        requests_in_flight_max=settings.server.requests_in_flight_max,
+        body_idle_timeout_s=settings.server.body_idle_timeout_s,
+        body_bytes_per_s_min=settings.server.body_bytes_per_s_min,
+        archive_classes=settings.storage.archive_classes,
+        restore_s=settings.storage.archive.restore_s,
+        replication_targets=settings.replication.users_by_target(),
+        makes_buckets_as_aws=settings.server.aws_bucket_defaults,
+        takes_customer_keys_without_tls=settings.storage.encryption.customer_keys_without_tls,
+        offers_local_reads=settings.cluster.local_reads,
+        other_regions=tuple(name for name in settings.geo.addresses if name != own_region),
+        signing_regions=" ".join((own_region, *settings.geo.addresses)),
+        region_rank=rank_of(own_region, settings.geo.addresses) if settings.geo.is_on else None,
+    )

@@ -1,0 +1,54 @@
+"""The HTTP servers of a gateway process: what is alike in those for clients, nodes and regions."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from rucket.net.http.limits import HttpLimits
+from rucket.net.http.server import HttpServer
+from rucket.runtime.system import SystemClock
+from rucket.service.upload_memory import UploadMemory
+from rucket.wire.s3.malformed_requests import render_refused_head
+
+if TYPE_CHECKING:
+    import ssl
+
+    from rucket.config.settings import Settings
+    from rucket.model.bind_address import BindAddress
+    from rucket.net.http.request_head import RefusedHeadError
+    from rucket.ports.asgi import Application, HeaderPairs
+
+_BODY_MEMORY_BYTES_MAX: Final = 64 * 1024 * 1024
+_HEAD_SIZE_BYTES_MAX: Final = 8 * 1024
+
+
+def refuse_head(error: RefusedHeadError) -> tuple[HeaderPairs, bytes]:
+    """The answer to a request whose head can't be read."""
+    return render_refused_head(error.status, error.reason)
+
+
+async def serve_nodes(
+    settings: Settings,
+    application: Application,
+    address: BindAddress,
+    tls: ssl.SSLContext,
+    *,
+    idle_s: float,
+    send_timeout_s: float,
+) -> HttpServer:
+    """Answers other nodes or regions from now on; all gateway processes share the port.
+
+    Args:
+        tls: for servers; demands a certificate.
+        idle_s: for which a connection may stay without a request.
+    """
+    limits = HttpLimits(
+        connection_count_max=settings.server.max_connections,
+        head_size_bytes_max=_HEAD_SIZE_BYTES_MAX,
+        head_timeout_s=idle_s,
+        send_timeout_s=send_timeout_s,
+    )
+    memory = UploadMemory(_BODY_MEMORY_BYTES_MAX)
+    server = HttpServer(application, refuse_head, limits, SystemClock(), memory)
+    await server.listen(address.host, address.port, tls)
+    return server

@@ -1,0 +1,144 @@
+"""Replication to other regions: the parts that a server with ``[geo]`` has for it.
+
+::
+
+    gateway       `serve_regions` ──> takes in changes of other regions
+    maintenance   `build_streams` ──> sends each of them the changes of this one
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from rucket.daemon.wiring.listeners import serve_nodes
+from rucket.jobs.region_replication import RegionStream, StreamPorts
+from rucket.jobs.stream_backlog import BacklogWatch
+from rucket.jobs.throttle import Throttle
+from rucket.net.http_client import HttpClient
+from rucket.net.member_identity import MemberIdentity, server_name
+from rucket.net.region_client import CONNECT_S, RegionClient
+from rucket.observe.replication_metrics import RegionMetrics
+from rucket.runtime.system import SystemClock
+from rucket.runtime.system_threads import SystemThreads
+from rucket.service.geo.outgoing import OutgoingChanges
+from rucket.service.geo.peers import Peer
+from rucket.service.geo.sending import AT_ONCE
+from rucket.wire.internode.region_server import RegionsApp
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rucket.config.settings import Settings
+    from rucket.daemon.telemetry.request_tracing import RequestTracing
+    from rucket.daemon.wiring.job_resources import JobResources
+    from rucket.net.http.server import HttpServer
+    from rucket.ports.asgi import Application
+    from rucket.service.gateway import Gateway
+
+_SEND_TIMEOUT_S: Final = 60.0
+_IDLE_S: Final = 120.0
+_MESSAGE_THREAD_COUNT: Final = 32
+_REQUEST_THREAD_COUNT: Final = 64
+_PURPOSE: Final = "regions"
+_BURST_S: Final = 0.25
+"""Small messages don't wait."""
+
+
+def identity_of_region(settings: Settings) -> MemberIdentity:
+    """The identity that this region shows others."""
+    secret = settings.geo.secret
+    assert secret is not None, "regions have one"
+    return MemberIdentity(
+        settings.server.region,
+        secret.get_secret_value(),
+        SystemClock(),
+        purpose=_PURPOSE,
+        peer_keys=[key.get_secret_value() for key in settings.geo.peer_keys],
+    )
+
+
+def connect_regions(settings: Settings) -> dict[str, RegionClient]:
+    """The ways to all other regions, by name."""
+    if not settings.geo.is_on:
+        return {}
+    tls = identity_of_region(settings).client
+    clock = SystemClock()
+    return {
+        name: RegionClient(
+            name,
+            [
+                HttpClient(f"https://{address}", CONNECT_S, tls, server_name(name), clock)
+                for address in addresses
+            ],
+            Throttle(clock, SystemThreads(), settings.geo.max_bytes_per_s, _BURST_S).wait_s,
+        )
+        for name, addresses in settings.geo.addresses.items()
+        if name != settings.server.region
+    }
+
+
+def build_peers(settings: Settings, clients: Mapping[str, RegionClient]) -> list[Peer]:
+    """Give each other region its thread pools. Threads start only when they are needed."""
+    make_pool = settings.tracing.make_tasks
+    return [
+        Peer(
+            client,
+            messages=make_pool(_MESSAGE_THREAD_COUNT),
+            decisions=make_pool(_MESSAGE_THREAD_COUNT),
+            requests=make_pool(_REQUEST_THREAD_COUNT),
+        )
+        for client in clients.values()
+    ]
+
+
+async def serve_regions(
+    settings: Settings, gateway: Gateway, s3: Application, tracing: RequestTracing | None
+) -> HttpServer:
+    """Answers other regions from now on; all gateway processes share the port.
+
+    Args:
+        s3: answers the requests that they hand on.
+    """
+    application: Application = RegionsApp(gateway, s3)
+    if tracing is not None:
+        application = tracing.trace_nodes(application, "answer region")
+    return await serve_nodes(
+        settings,
+        application,
+        settings.geo.bind_address(settings.server.region),
+        identity_of_region(settings).server,
+        idle_s=_IDLE_S,
+        send_timeout_s=_SEND_TIMEOUT_S,
+    )
+
+
+class StreamParts(NamedTuple):
+    """The stream to one other region, in the maintenance process."""
+
+    region: str
+    stream: RegionStream
+    backlog: BacklogWatch
+
+
+def build_streams(
+    settings: Settings, gateway: Gateway, resources: JobResources
+) -> list[StreamParts]:
+    """The streams to all other regions; none for a region on its own. Each has threads and
+    connections of its own: it may have to wait long.
+    """
+    clients = connect_regions(settings)
+    if not clients:
+        return []
+    observer, own = RegionMetrics(), settings.server.region
+    streams = []
+    for name, client in clients.items():
+        logs = resources.open_log(), resources.open_log()
+        indexes = resources.open_index(), resources.open_index()
+        tasks = resources.keep(settings.tracing.make_tasks(1 + 2 * AT_ONCE))
+        resources.keep(client)
+        sealing_key = gateway.settings.sealing_key
+        outgoing = OutgoingChanges(own, indexes[0], gateway.blobs, gateway.encryption, sealing_key)
+        ports = StreamPorts(gateway, tasks, indexes[1], logs[0], outgoing, client, observer)
+        stream = RegionStream(ports)
+        streams.append(StreamParts(name, stream, BacklogWatch(gateway, tasks, stream, logs[1])))
+    return streams

@@ -1,0 +1,254 @@
+"""Replicas and fragments of a cluster: the parts that a server with ``[cluster]`` has for them.
+
+::
+
+    gateway       `connect_cluster` ──> `ReplicatedBlobs` over the own blobs, for all requests
+                  `serve_copies`   ──> the own blobs, for the other nodes
+    maintenance   `connect_cluster` ──> `ReplicatedBlobs`, `floor_of_all`, `build_replica_repair`
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from rucket.cluster.blobs.missing_replicas import AbsentCopies
+from rucket.cluster.blobs.replica_repair import RepairPorts, ReplicaRepairer
+from rucket.cluster.blobs.surplus_replicas import ExcessCopyPorts, ExcessCopyRemover
+from rucket.cluster.fitting import FitOfBlobs
+from rucket.cluster.gc_watermark import floor_of_member
+from rucket.cluster.log.history_reader import read_for_others
+from rucket.cluster.members import Members
+from rucket.config.cluster import copies_address
+from rucket.daemon.membership.cluster_nodes import read_cluster
+from rucket.daemon.wiring.listeners import serve_nodes
+from rucket.daemon.wiring.replicated_log import identity_of
+from rucket.datadir.run_files import absent_copies_file, jobs_file, repair_work_file
+from rucket.devices.node_devices import DeviceWatch
+from rucket.disk.os_disk import OsDisk
+from rucket.jobs.compaction import Compaction, PacedCompaction, named_blobs
+from rucket.model.bind_address import parse_bind_address
+from rucket.net.http_client import IDLE_S_MAX, HttpClient
+from rucket.net.member_identity import server_name
+from rucket.net.replica_client import ANSWER_S, CopiesClient
+from rucket.observe.repair_metrics import RepairMetrics
+from rucket.ports.copies import Room
+from rucket.ports.jobs import JobName
+from rucket.runtime.asyncio_tasks import AsyncioTasks
+from rucket.runtime.system import SystemClock
+from rucket.runtime.system_threads import SystemThreads
+from rucket.service.peer_deletions import permit_peer_deletion
+from rucket.store.index.sqlite_index import SqliteIndexReader
+from rucket.store.log_cursors import LogCursors
+from rucket.wire.internode.replica_server import CopiesApp
+
+if TYPE_CHECKING:
+    import ssl
+    from collections.abc import Callable, Sequence
+
+    from rucket.config.cluster import ClusterSettings
+    from rucket.config.settings import Settings
+    from rucket.daemon.membership.cluster_nodes import KnownCluster
+    from rucket.daemon.telemetry.request_tracing import RequestTracing
+    from rucket.daemon.wiring.job_resources import JobResources
+    from rucket.jobs.runner import Job
+    from rucket.jobs.throttle import Throttle
+    from rucket.model.records import ClusterNode
+    from rucket.net.http.server import HttpServer
+    from rucket.net.member_identity import MemberIdentity
+    from rucket.ports.asgi import Application
+    from rucket.ports.copies import CopyStore
+    from rucket.ports.devices import DeviceView
+    from rucket.ports.index import IndexReader
+    from rucket.service.gateway import Gateway
+    from rucket.store.lease_files import LeaseFiles
+
+_THREAD_COUNT: Final = 8
+_SEND_TIMEOUT_S: Final = 30.0
+_KEEPING_REST_S: Final = 1.0
+_COUNTING_BYTES_PER_S: Final = 64 * 1024 * 1024
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterParts:
+    """The parts of a process that use other nodes of the cluster.
+
+    Attributes:
+        members: the ways to them, and the placement of blobs.
+    """
+
+    settings: ClusterSettings
+    identity: MemberIdentity
+    members: Members
+
+    def update(self, known: KnownCluster) -> None:
+        """Takes note of all nodes and of their placement rules; doesn't block."""
+        self.members.is_moving = known.is_moving
+        for unused in self.members.update(known.nodes, known.policy):
+            assert isinstance(unused, CopiesClient), "it was made here"
+            SystemThreads().start(unused.close, f"close-{unused.name}")
+
+    def close(self) -> None:
+        """Ends the connections."""
+        for member in self.members.update(()):
+            assert isinstance(member, CopiesClient), "it was made here"
+            member.close()
+
+
+def connect_cluster(settings: ClusterSettings, index: IndexReader | None) -> ClusterParts | None:
+    """The ways to all other nodes, for a process; to be closed in the end. None for a server on its
+    own.
+    """
+    if not settings.is_on:
+        return None
+    identity = identity_of(settings, SystemClock())
+
+    def connect(node: ClusterNode) -> CopiesClient:
+        address = copies_address(parse_bind_address(node.address))
+        url, clock = f"https://{address}", SystemClock()
+        client = HttpClient(url, ANSWER_S, identity.client, server_name(node.name), clock)
+        return CopiesClient(node.name, client, clock)
+
+    cluster = ClusterParts(
+        settings, identity, Members(settings.node_id, connect, settings.placement)
+    )
+    if index is not None:
+        cluster.update(read_cluster(index, settings))
+    return cluster
+
+
+@dataclass(frozen=True, slots=True)
+class CopiesService:
+    """The port of a gateway process for other nodes."""
+
+    server: HttpServer
+    tasks: AsyncioTasks
+    index: SqliteIndexReader
+
+    async def stop(self, timeout_s: float) -> None:
+        """Finishes calls in flight, before the devices are closed."""
+        await self.server.stop(timeout_s)
+        self.tasks.close()
+        self.index.close()
+
+
+async def serve_copies(
+    settings: Settings,
+    own: CopyStore,
+    leases: LeaseFiles,
+    tls: ssl.SSLContext,
+    tracing: RequestTracing | None,
+    gateway: Gateway,
+) -> CopiesService:
+    """Answers other nodes from now on; all gateway processes share the port.
+
+    Args:
+        own: the blobs of this node alone.
+        leases: of all processes of this node, for this use alone.
+        tls: for servers; demands a certificate.
+    """
+    directory = settings.storage.directory
+    open_index = partial(SqliteIndexReader, directory.index)
+    index = open_index()
+    # Of its own: the threads of requests wait for other nodes, and theirs for this one.
+    tasks = AsyncioTasks(_THREAD_COUNT)
+    floor_hlc = floor_of_member(index, leases.lowest_floor_hlc, SystemThreads())
+    application: Application = CopiesApp(
+        own,
+        tasks,
+        floor_hlc,
+        repair_work_file(directory).read,
+        partial(room_of, DeviceWatch(str(settings.storage.data_dir))),
+        partial(read_for_others, OsDisk(), directory.log, open_index),
+        jobs_file(directory).read,
+        partial(permit_peer_deletion, gateway),
+    )
+    if tracing is not None:
+        application = tracing.trace_nodes(application, "answer node")
+    server = await serve_nodes(
+        settings,
+        application,
+        settings.cluster.copies_bind_address,
+        tls,
+        idle_s=4 * IDLE_S_MAX,
+        send_timeout_s=_SEND_TIMEOUT_S,
+    )
+    return CopiesService(server, tasks, index)
+
+
+def room_of(devices: Callable[[], Sequence[DeviceView]]) -> Room:
+    """How full all devices together are. Blocks."""
+    seen = devices()
+    used_bytes = sum(each.used_bytes for each in seen)
+    return Room(used_bytes, used_bytes + sum(each.free_bytes for each in seen))
+
+
+@dataclass(frozen=True, slots=True)
+class ReplicaParts:
+    """Replica repair, and the removal of surplus replicas, in the maintenance process."""
+
+    repairer: ReplicaRepairer
+    compaction: PacedCompaction
+    excess: ExcessCopyRemover
+    metrics: RepairMetrics
+
+
+def build_replica_repair(
+    settings: Settings,
+    own: CopyStore,
+    members: Members,
+    tasks: AsyncioTasks,
+    throttle: Throttle,
+    is_current: Callable[[], bool],
+    resources: JobResources,
+) -> ReplicaParts:
+    """The job. `is_current` is that of `ExcessCopyPorts`."""
+    directory, index = resources.directory, resources.open_index()
+    metrics = RepairMetrics(
+        tell=repair_work_file(directory).write,
+        tell_absent=absent_copies_file(directory).write,
+    )
+    ports = RepairPorts(
+        own=own,
+        members=members,
+        index=index,
+        log=resources.open_log(),
+        cursors=LogCursors(OsDisk(), directory.log_cursors),
+        named_blobs=partial(named_blobs, index),
+        observer=metrics,
+        clock=SystemClock(),
+        is_current=is_current,
+    )
+    excess = ExcessCopyRemover(
+        ExcessCopyPorts(
+            own=own,
+            members=members,
+            is_named=lambda blob_id: any(True for _ in named_blobs(index, blob_id)),
+            observer=metrics,
+            clock=SystemClock(),
+            is_current=is_current,
+        )
+    )
+    repairer = ReplicaRepairer(ports)
+    jobs: list[Compaction] = [repairer, excess]
+    bytes_per_s_max = settings.cluster.repair_max_bytes_per_s
+    compaction = PacedCompaction(tasks, jobs, bytes_per_s_max, _KEEPING_REST_S, throttle)
+    return ReplicaParts(repairer, compaction, excess, metrics)
+
+
+def build_absent_count(
+    own: CopyStore,
+    members: Members,
+    tasks: AsyncioTasks,
+    metrics: RepairMetrics,
+    resources: JobResources,
+) -> Job:
+    """The job that counts the blobs that absent nodes lack. It takes turns with nothing: copies are
+    made meanwhile.
+    """
+    is_rewritten = FitOfBlobs(own, members).is_too_wide
+    blobs = partial(named_blobs, resources.open_index())
+    count = AbsentCopies(members, blobs, is_rewritten, metrics, SystemClock())
+    counting = PacedCompaction(tasks, [count], _COUNTING_BYTES_PER_S, _KEEPING_REST_S)
+    return counting.job(JobName.ABSENT_REPLICAS)

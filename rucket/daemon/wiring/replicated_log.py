@@ -1,0 +1,135 @@
+"""The replicated log of a cluster's node, put together from its settings."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from rucket.cluster.consensus.engine import prepare
+from rucket.cluster.log.replicated_log import MemberPorts, ReplicatedLog
+from rucket.cluster.log.snapshot_install import SeedPlaces
+from rucket.model.bind_address import parse_bind_address
+from rucket.net.member_identity import MemberIdentity, derive_key
+from rucket.net.member_sockets import Address, MemberSockets
+from rucket.net.refused_connections import Refusal
+from rucket.observe.cluster_metrics import RefusedConnectionMetrics
+from rucket.state.cluster_version import NEWEST
+from rucket.store.sync_strategy import SyncMode, SyncStrategy
+from rucket.store.wal.wal import Wal
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rucket.config.cluster import ClusterSettings
+    from rucket.daemon.membership.cluster_nodes import KnownCluster
+    from rucket.datadir.data_directory import DataDirectory
+    from rucket.ports.clock import Clock
+    from rucket.ports.cluster import ClusterView
+    from rucket.ports.disk import Disk
+    from rucket.ports.random import Random
+    from rucket.ports.tasks import Tasks
+    from rucket.store.read_lease import ReadLease
+
+WHEN_TOLD = SyncStrategy(SyncMode.NEVER)
+"""When a node of a cluster syncs its log of commands: its journal has them until then."""
+
+
+def identity_of(cluster: ClusterSettings, clock: Clock) -> MemberIdentity:
+    """The identity that this node shows others."""
+    assert cluster.secret is not None, "members have one"
+    keys = [key.get_secret_value() for key in cluster.peer_keys]
+    return MemberIdentity(cluster.node_id, cluster.secret.get_secret_value(), clock, peer_keys=keys)
+
+
+def addresses_of(cluster: ClusterSettings) -> dict[str, Address]:
+    """The addresses of the nodes that the configuration names."""
+    return {name: _address(str(address)) for name, address in cluster.members.items()}
+
+
+def connect_members(
+    cluster: ClusterSettings, addresses: dict[str, Address], clock: Clock, directory: DataDirectory
+) -> MemberSockets:
+    """The way to the nodes at `addresses`, and theirs to this one. `directory` has been prepared,
+    and says which cluster version this node announces.
+    """
+    bind = cluster.bind_address
+    return MemberSockets(
+        identity_of(cluster, clock),
+        addresses,
+        (bind.host, bind.port),
+        RefusedConnectionMetrics(Refusal),
+        feature_level=directory.read_identity().announced_version,
+    )
+
+
+def shared_sealing_key(cluster: ClusterSettings) -> bytes | None:
+    """The key that encrypts secrets at rest, on all nodes; None for a node on its own."""
+    if cluster.secret is None:
+        return None
+    return derive_key(cluster.secret.get_secret_value(), "sealing")
+
+
+@dataclass(frozen=True, slots=True)
+class MemberLog:
+    """The log, and how to open it.
+
+    Attributes:
+        versions: the cluster version that each other node announces, by its last hello.
+        newest_versions: the newest that it knows, likewise.
+        addresses: of all nodes that are talked to.
+    """
+
+    versions: Mapping[str, int]
+    newest_versions: Mapping[str, int]
+    log: ReplicatedLog
+    addresses: dict[str, Address]
+    places: SeedPlaces
+
+    def update(self, cluster: KnownCluster) -> None:
+        """Takes note of all nodes, once the log runs."""
+        known = {node.name: _address(node.address) for node in cluster.nodes}
+        if known != self.addresses:
+            self.addresses.clear()
+            self.addresses.update(known)
+        self.log.set_nodes(cluster.nodes)
+
+    def view(self) -> ClusterView:
+        """How this node sees its cluster, with the newest cluster version that each node knows."""
+        view = self.log.view()
+        known = {**self.newest_versions, view.node: NEWEST}
+        members = [replace(one, newest_version=known.get(one.name, 0)) for one in view.members]
+        return replace(view, members=tuple(members))
+
+
+def build_member_log(
+    cluster: ClusterSettings,
+    directory: DataDirectory,
+    commands: Wal,
+    disk: Disk,
+    tasks: Tasks,
+    clock: Clock,
+    random: Random,
+    lease: ReadLease,
+) -> MemberLog:
+    """The parts; nothing is opened yet. `commands` is synced `WHEN_TOLD`."""
+    prepare(clock.monotonic_s, lambda: random.uniform(0, 1))
+    addresses = addresses_of(cluster)
+    sockets = connect_members(cluster, addresses, clock, directory)
+    places = SeedPlaces(directory.seed, directory.checkpoints, directory.log)
+
+    def make_journal() -> Wal:
+        return Wal(disk, directory.journal, tasks, clock, random)
+
+    ports = MemberPorts(
+        disk, places, commands, directory.journal, make_journal, sockets, tasks, clock, random
+    )
+    log = ReplicatedLog(cluster.node_id, cluster.members, ports, lease=lease)
+    levels, newest = sockets.feature_levels, sockets.newest_versions
+    return MemberLog(levels, newest, log, addresses, places)
+
+
+def _address(text: str) -> Address:
+    address = parse_bind_address(text)
+    return address.host, address.port

@@ -1,0 +1,62 @@
+"""The store for a command beside the server, as a process of the server has it."""
+
+from __future__ import annotations
+
+import os
+import time
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, Final
+
+from rucket.daemon.membership.cluster_nodes import follow_nodes
+from rucket.daemon.membership.discovery import with_members
+from rucket.daemon.wiring.build import build_maintenance
+from rucket.datadir.access import LOCK_NAME, is_in_use
+from rucket.model.errors import ConfigurationError
+from rucket.runtime.system import SystemClock
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+    from rucket.config.settings import Settings
+    from rucket.service.gateway import Gateway
+
+_THREAD_COUNT: Final = 10
+
+
+@asynccontextmanager
+async def access_store(settings: Settings) -> AsyncIterator[tuple[Settings, Gateway]]:
+    """The store that the server on this data directory belongs to; the settings as that has them.
+
+    Raises:
+        ConfigurationError: no server runs there, or as another user.
+    """
+    data_dir = settings.storage.data_dir
+    if not is_in_use(data_dir):
+        raise ConfigurationError(
+            f"no server runs on {data_dir}: start it, or name its settings with -c"
+        )
+    owner_id = (data_dir / LOCK_NAME).stat().st_uid
+    if os.geteuid() != owner_id:
+        raise ConfigurationError(
+            f"the server on {data_dir} couldn't remove what this user writes: run this as its own "
+            f"user (sudo -u '#{owner_id}')"
+        )
+    settings = with_members(settings.with_encryption_keys(), SystemClock(), time.sleep)
+    parts = build_maintenance(settings, None, _THREAD_COUNT)
+    parts.commits.start()
+    cluster = parts.cluster
+    following = None
+    if cluster is not None:
+        following = parts.tasks.spawn(
+            follow_nodes(parts.tasks, parts.index, cluster.settings, cluster.update), "nodes"
+        )
+    try:
+        yield settings, parts.gateway
+    finally:
+        if following is not None:
+            following.cancel()
+        parts.commits.close()
+        parts.tasks.close()
+        if cluster is not None:
+            cluster.close()
+        parts.index.close()

@@ -1,0 +1,1 @@
+"""The data directory: its layout, its lock, and the small state files in it."""

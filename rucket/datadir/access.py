@@ -1,0 +1,176 @@
+"""Checks that a data directory is usable, and locks it.
+
+The lock is a flock(2) on ``DATA_DIR/LOCK``. It belongs to the open file, which the supervisor's
+children inherit: it is free when the last of them has gone, and not when a supervisor was killed
+whose node still waits for its disk.
+"""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import os
+import time
+from typing import TYPE_CHECKING, Final
+
+from rucket.datadir.data_directory import DataDirectory
+from rucket.datadir.declared_mounts import refuse_missing_mount
+from rucket.disk.os_disk import OsDisk
+from rucket.model.errors import (
+    DataDirectoryError,
+    DeviceError,
+    StorageFullError,
+)
+from rucket.observe.log import get_logger
+from rucket.store.blobs.device_preparation import read_registry
+from rucket.store.blobs.device_records import DeviceUse
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from pathlib import Path
+
+
+LOCK_NAME: Final = "LOCK"
+
+# A server that was killed is gone in an instant, unless its disk holds it.
+_PREDECESSOR_WAIT_S: Final = 5.0
+_POLL_INTERVAL_S: Final = 0.05
+
+_log = get_logger(__name__)
+
+
+def prepare_data_directory(path: Path) -> int:
+    """Makes the data directory where it is missing, and takes the lock on it.
+
+    Returns:
+        The descriptor that holds the lock.
+
+    Raises:
+        DataDirectoryError: it can't be used, or another server uses it.
+    """
+    try:
+        OsDisk().make_directory(str(path))
+        descriptor = os.open(path / LOCK_NAME, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    except (OSError, DeviceError, StorageFullError) as error:
+        raise _unusable(path, error) from error
+    try:
+        _lock(descriptor, path)
+        os.ftruncate(descriptor, 0)
+        os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
+    except BaseException:
+        os.close(descriptor)
+        raise
+    return descriptor
+
+
+def check_place(path: Path) -> None:
+    """Finds out whether the data directory is one, or could be made. Makes nothing.
+
+    Raises:
+        DataDirectoryError: it can't be used.
+    """
+    nearest = path
+    while not os.path.lexists(nearest):
+        nearest = nearest.parent
+    reason = None if nearest.is_dir() else errno.ENOTDIR
+    if reason is None and not os.access(nearest, os.W_OK | os.X_OK, effective_ids=True):
+        reason = errno.EACCES
+    if reason is not None:
+        raise _unusable(path, f"{nearest}: {os.strerror(reason)}")
+
+
+def check_mounts(data_dir: Path, devices: Sequence[str]) -> None:
+    """Finds out whether the data directory, and devices that are new to it, are on the file systems
+    that the machine declares for them. A known device that isn't mounted is lost, or forgotten,
+    which is no reason not to serve the others' blobs.
+
+    Raises:
+        DataDirectoryError: one isn't mounted, or the data directory can't be used.
+        CorruptionError, UnknownFormatError: the list of devices isn't what was written.
+    """
+    disk = OsDisk()
+    directory = DataDirectory(str(data_dir), disk)
+    own = [directory.root, directory.log, directory.index, directory.checkpoints]
+    for path in own if devices else [*own, directory.devices.default_device]:
+        refuse_missing_mount(disk, "storage.data_dir", path, os.path.realpath)
+    check_place(data_dir)
+    registry = read_registry(disk, directory.devices)
+    known = {
+        each.path
+        for each in registry
+        if each.device_id and (each.use is not DeviceUse.REMOVED or each.is_forgotten)
+    }
+    for path in devices:
+        if path not in known:
+            refuse_missing_mount(disk, "storage.devices", path, os.path.realpath)
+
+
+def is_in_use(path: Path) -> bool:
+    """Whether a server holds the lock on a data directory. Makes nothing."""
+    try:
+        descriptor = os.open(path / LOCK_NAME, os.O_RDONLY | os.O_CLOEXEC)
+    except OSError:
+        return False
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return True
+    else:
+        return False
+    finally:
+        os.close(descriptor)
+
+
+def check_ownership(data_dir: Path) -> None:
+    """Finds out whether this user may write log and index: commands that root ran on a stopped
+    server leave files that only root may, and no write would succeed.
+
+    Raises:
+        DataDirectoryError: it may not.
+    """
+    log, index = data_dir / "wal", data_dir / "index"
+    for path in (log, *sorted(log.glob("*.wal"))[-1:], index, *index.glob("*.db*")):
+        mode = os.R_OK | os.W_OK | (os.X_OK if path.is_dir() else 0)
+        if path.exists() and not os.access(path, mode, effective_ids=True):
+            raise DataDirectoryError(
+                f"this user may not write {path}: give the whole data directory to the server's "
+                "user (chown -R)"
+            )
+
+
+def _unusable(path: Path, reason: object) -> DataDirectoryError:
+    return DataDirectoryError(
+        f"the data directory {path} can't be used: {reason}; "
+        "give storage.data_dir (-d) a directory that this user may write"
+    )
+
+
+def _lock(descriptor: int, path: Path) -> None:
+    for attempt in range(round(_PREDECESSOR_WAIT_S / _POLL_INTERVAL_S) + 1):
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            holder = os.pread(descriptor, 32, 0).decode(errors="replace").strip()
+            if _is_alive(holder):
+                raise DataDirectoryError(
+                    f"the data directory {path} is in use by another server (pid {holder}); "
+                    "stop that one, or give this one another storage.data_dir (-d)"
+                ) from None
+            if attempt == 0:
+                _log.info("waiting for the processes of a killed server to end", pid=holder)
+            time.sleep(_POLL_INTERVAL_S)
+        else:
+            return
+    raise DataDirectoryError(
+        f"the data directory {path} is still held by processes of a server that was killed; "
+        "they wait for a device: see the kernel's log"
+    )
+
+
+def _is_alive(pid_text: str) -> bool:
+    """Whether a process holds that id; a zombie has given its files back."""
+    try:
+        with open(f"/proc/{int(pid_text)}/stat", "rb") as file:  # noqa: PTH123 -- not a real file
+            return file.read().rpartition(b")")[2].split()[0] != b"Z"
+    except (OSError, ValueError, IndexError):
+        return False

@@ -1,0 +1,37 @@
+"""Raises the format of the data directory together with the cluster version."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket.state.cluster_version import NEWEST, cluster_version, require_known
+
+if TYPE_CHECKING:
+    from rucket.datadir.data_directory import DataDirectory
+    from rucket.ports.index import Snapshot
+
+
+class FormatRaiser:
+    """Looks at the cluster version before rows are committed, so that earlier releases refuse the
+    directory before it has anything that they don't know.
+    """
+
+    def __init__(self, directory: DataDirectory) -> None:
+        self._directory = directory
+        self._format_version = directory.read_identity().format_version
+
+    def check(self, rows: Snapshot) -> None:
+        """Looks at the index before the log is applied.
+
+        Raises:
+            UnknownFormatError: a newer release's rules made it.
+        """
+        require_known(cluster_version(rows), self._directory.index)
+        self.follow(rows)
+
+    def follow(self, rows: Snapshot) -> None:
+        """Raises the format if `rows`, which aren't committed yet, need it."""
+        if self._format_version < NEWEST:
+            version = cluster_version(rows)
+            if version > self._format_version:
+                self._format_version = self._directory.raise_format(version).format_version

@@ -1,0 +1,47 @@
+"""Counters of stored objects and bytes, for metrics."""
+
+from __future__ import annotations
+
+from rucket.datadir.data_directory import DataDirectory
+from rucket.disk.os_disk import OsDisk
+from rucket.model.records import BucketStatistics
+from rucket.observe.metrics import StoredCounts
+from rucket.ports.index import Table
+from rucket.state.rows import STATISTICS, TRANSFERS_ID, bucket_prefix
+from rucket.store.index.sqlite_index import SqliteIndexReader
+
+_ROWS_PER_SCAN = 1000
+
+
+class StoredCounter:
+    """Counts stored objects and bytes, by its own index connection: it runs on another thread."""
+
+    def __init__(self, data_dir: str) -> None:
+        self._path = DataDirectory(data_dir, OsDisk()).index
+        self._index: SqliteIndexReader | None = None
+
+    def __call__(self) -> StoredCounts:
+        """The counts; as many steps as there are buckets."""
+        if self._index is None:
+            self._index = SqliteIndexReader(self._path)
+        totals = BucketStatistics()
+        bucket_count = 0
+        start = b""
+        while True:
+            with self._index.snapshot() as snapshot:
+                rows = snapshot.scan(Table.BUCKET_STATISTICS, start, None, _ROWS_PER_SCAN)
+            for key, value in rows:
+                if key == bucket_prefix(TRANSFERS_ID):
+                    continue
+                bucket_count += 1
+                bucket = STATISTICS.decode(value)
+                totals = BucketStatistics(
+                    totals.object_count + bucket.object_count,
+                    totals.size_bytes + bucket.size_bytes,
+                    totals.upload_count + bucket.upload_count,
+                )
+            if len(rows) < _ROWS_PER_SCAN:
+                return StoredCounts(
+                    bucket_count, totals.object_count, totals.size_bytes, totals.upload_count
+                )
+            start = rows[-1][0] + b"\0"

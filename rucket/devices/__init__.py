@@ -1,0 +1,1 @@
+"""Opens and administers the storage devices that the configuration lists."""

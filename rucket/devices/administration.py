@@ -1,0 +1,107 @@
+"""The `Devices` port: the registry and the marks of a node, and the blobs that its rows name."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from typing import TYPE_CHECKING, Final
+
+from typing_extensions import override
+
+from rucket.devices.node_devices import DeviceWatch, open_node_devices
+from rucket.disk.os_disk import OsDisk
+from rucket.model.errors import CorruptionError
+from rucket.model.names import BlobId
+from rucket.model.records import ObjectMetadata
+from rucket.model.version_ids import NULL_VERSION_ID, version_id_of
+from rucket.ports.devices import Devices, DeviceView, Losses, LostObject
+from rucket.ports.index import Table
+from rucket.state.recount import all_rows
+from rucket.state.row_contents import extents_of, read_whole_row
+from rucket.state.rows import BUCKET
+from rucket.store.blobs.device_preparation import note_forgotten, read_registry
+from rucket.store.blobs.device_records import DeviceUse
+from rucket.store.blobs.forgotten_blobs import ForgottenBlobs
+from rucket.store.index.sqlite_index import SqliteIndexReader
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rucket.datadir.data_directory import DataDirectory
+    from rucket.state.row_contents import DecodedRow
+
+_TABLES: Final = (Table.OBJECTS, Table.OBJECT_VERSIONS, Table.PARTS)
+_ROWS_PER_LOOK: Final = 2000
+
+
+class DeviceAdministration(Devices):
+    """The devices of the node that has a data directory.
+
+    Args:
+        rows_per_look: so many are looked at for one answer.
+    """
+
+    def __init__(self, directory: DataDirectory, rows_per_look: int = _ROWS_PER_LOOK) -> None:
+        self._directory = directory
+        self._rows_per_look = rows_per_look
+        self._watch = DeviceWatch(directory.root)
+
+    @override
+    def paths(self) -> Mapping[int, str]:
+        registry = read_registry(OsDisk(), self._directory.devices)
+        return {each.number: each.path for each in registry if each.use is not DeviceUse.REMOVED}
+
+    @override
+    def look(self, number: int) -> DeviceView:
+        return self._watch.look(number)
+
+    @override
+    def losses(self, number: int, after: str) -> Losses:
+        """Tables one after the other; blobs that were moved from other devices count as well."""
+        place, _, digits = after.partition(":")
+        tables, position = _TABLES[int(place or 0) :], bytes.fromhex(digits)
+        if not tables:
+            raise ValueError(after)
+        devices = open_node_devices(self._directory)
+        registry = read_registry(OsDisk(), self._directory.devices)
+        lost = ForgottenBlobs(number, [each.number for each in registry if each.was_drained])
+
+        def is_lost(blob_id: BlobId) -> bool:
+            return lost.may_have_had(blob_id) and not devices.blobs.is_elsewhere(blob_id, number)
+
+        with (
+            closing(SqliteIndexReader(self._directory.index)) as index,
+            index.snapshot() as snapshot,
+        ):
+            rows = snapshot.scan(tables[0], position, None, self._rows_per_look)
+            buckets = (BUCKET.decode(value) for _, value in all_rows(snapshot, Table.BUCKETS))
+            names = {bucket.bucket_id: bucket.name for bucket in buckets}
+            decoded = (read_whole_row(snapshot, tables[0], key, value) for key, value in rows)
+            objects = tuple(
+                _lost_object(row, names)
+                for row in decoded
+                if any(is_lost(BlobId(extent.blob_id)) for extent in extents_of(row))
+            )
+        if len(rows) == self._rows_per_look:
+            following = f"{_TABLES.index(tables[0])}:{(rows[-1][0] + bytes(1)).hex()}"
+        else:
+            following = f"{_TABLES.index(tables[1])}:" if len(tables) > 1 else ""
+        return Losses(objects, following)
+
+    @override
+    def forget(self, number: int) -> None:
+        note_forgotten(OsDisk(), self._directory.devices, number)
+
+
+def _lost_object(row: DecodedRow, names: Mapping[int, str]) -> LostObject:
+    upload_id = row.key.get("upload_id")
+    if isinstance(upload_id, bytes):
+        return LostObject(upload_id=upload_id.hex(), part_number=int(row.key["part_number"]))
+    if not isinstance(row.value, ObjectMetadata):
+        raise CorruptionError("the index", f"{row.key} has no metadata of an object")
+    bucket_id = int(row.key["bucket_id"])
+    version_id = version_id_of(row.value)
+    return LostObject(
+        names.get(bucket_id, f"(bucket {bucket_id})"),
+        str(row.key["key"]),
+        "" if version_id == NULL_VERSION_ID else version_id,
+    )

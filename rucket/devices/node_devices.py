@@ -1,0 +1,438 @@
+"""The devices of a node, from its settings: prepared once, then used by every process."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import os
+import posixpath
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, NoReturn
+
+from typing_extensions import override
+
+from rucket.config.storage import PackedSettings
+from rucket.datadir.data_directory import DataDirectory
+from rucket.datadir.declared_mounts import missing_mount, mount_point_of
+from rucket.disk.os_disk import OsDisk
+from rucket.jobs.compaction import Compaction
+from rucket.model.errors import DataDirectoryError, DeviceError
+from rucket.observe.device_metrics import DeviceState, UnsyncedMetrics
+from rucket.ports.devices import DeviceView
+from rucket.runtime.asyncio_tasks import DEVICE_PATIENCE_S
+from rucket.runtime.system import SystemClock, SystemRandom
+from rucket.runtime.system_threads import SystemThreads
+from rucket.store.blobs.blob_ids import packed_id_prefix
+from rucket.store.blobs.device_blobs import DeviceBlobs
+from rucket.store.blobs.device_marks import DeviceMarks, Mark
+from rucket.store.blobs.device_preparation import (
+    NodeOfDevices,
+    check_devices,
+    note_drained,
+    prepare_devices,
+    read_registry,
+)
+from rucket.store.blobs.device_records import IDENTITY_NAME, DeviceUse, KnownDevice
+from rucket.store.blobs.draining import DeviceDrain
+from rucket.store.blobs.file_blobs import FileBlobs
+from rucket.store.blobs.forgotten_blobs import ForgottenBlobs
+from rucket.store.blobs.late_sync import LateSync
+from rucket.store.blobs.node_blobs import BlobDevice, NodeBlobs
+from rucket.store.blobs.packed.packed_blobs import PackedBlobs
+from rucket.store.blobs.packed.segment_writer import WriterPorts
+from rucket.store.blobs.quarantine import FileQuarantine, NodeQuarantine
+from rucket.store.blobs.rescue import DeviceRescue
+from rucket.store.sync_strategy import ALWAYS
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from rucket.config.storage import StorageSettings
+    from rucket.model.errors import OperatingError
+    from rucket.model.names import BlobId
+    from rucket.observe.device_metrics import DeviceDrainMetrics, HangingDevices
+    from rucket.runtime.asyncio_tasks import AsyncioTasks
+    from rucket.store.blobs.rescue import BlobsByPrefix
+    from rucket.store.sync_strategy import SyncStrategy
+
+_WATCH_INTERVAL_S: Final = 1.0
+_QUARANTINE: Final = "quarantine"
+_PACKED: Final = "packed"
+_STATES: Final = {
+    DeviceUse.IN_USE: DeviceState.OK,
+    DeviceUse.DRAINING: DeviceState.DRAINING,
+    DeviceUse.DRAINED: DeviceState.DRAINED,
+}
+
+_logger = logging.getLogger(__name__)
+
+
+def check_node_devices(storage: StorageSettings) -> None:
+    """Finds out whether `prepare_node_devices` would refuse the data directory or a device. Writes
+    nothing.
+
+    Raises:
+        DataDirectoryError, CorruptionError, UnknownFormatError: as `prepare_node_devices`.
+    """
+    disk = OsDisk()
+    directory = storage.directory
+    identity = directory.check()
+    paths = _paths_to_use(disk, directory, storage)
+    node_id = "" if identity is None else identity.node_id
+    check_devices(disk, directory.devices, node_id, paths, SystemRandom())
+
+
+def prepare_node_devices(storage: StorageSettings) -> None:
+    """Makes the data directory's own files and the devices, and looks at those that are there.
+
+    For the supervisor: its findings about a device hold until the next start.
+
+    Raises:
+        DataDirectoryError: a device can't be used; the message says what to do.
+        CorruptionError, UnknownFormatError: of the files with its identity.
+    """
+    disk, random = OsDisk(), SystemRandom()
+    directory = storage.directory
+    identity = directory.prepare(SystemClock(), random, finishes_upgrades=storage.finishes_upgrades)
+    paths = _paths_to_use(disk, directory, storage)
+    for device in storage.devices:
+        if str(device.path) not in paths:
+            _logger.warning(
+                "storage.devices names %s, whose device is forgotten, and no other disk is "
+                "mounted there: nothing is written to it. Take it out of storage.devices",
+                device.path,
+            )
+    node = NodeOfDevices(
+        identity.node_id,
+        lambda known: open_device(known.number, known.path, storage.packed).prepare(),
+    )
+    draining = [str(device.path) for device in storage.devices if device.draining]
+    prepare_devices(disk, directory.devices, node, paths, random, draining)
+
+
+def _paths_to_use(disk: OsDisk, directory: DataDirectory, storage: StorageSettings) -> list[str]:
+    """The directories of the configured devices. In place of a forgotten one there is a new one
+    only if another disk is mounted there: else it would fill that of the system or of the data
+    directory, for want of an operator who takes it out of the configuration.
+
+    Raises:
+        DataDirectoryError: none of the configured ones is left.
+    """
+    known = read_registry(disk, directory.devices)
+    in_use = {each.path for each in known if each.use is not DeviceUse.REMOVED}
+    forgotten = {each.path for each in known if each.is_forgotten} - in_use
+    system = {"/", mount_point_of(disk, directory.root, os.path.realpath)} if forgotten else set()
+
+    def is_gone(path: str) -> bool:
+        if path not in forgotten:
+            return False
+        is_on_another = mount_point_of(disk, path, os.path.realpath) not in system
+        if is_on_another and missing_mount(disk, path, os.path.realpath) is None:
+            return False
+        try:
+            disk.modified_ms(posixpath.join(path, IDENTITY_NAME))
+        except (FileNotFoundError, DeviceError):
+            return True
+        return False  # it has come back
+
+    configured = [str(device.path) for device in storage.devices]
+    paths = [path for path in configured if not is_gone(path)]
+    if configured and not paths:
+        raise DataDirectoryError(
+            f"storage.devices names only {', '.join(configured)}, which was lost and forgotten: "
+            "mount another disk there, or name another directory"
+        )
+    return paths
+
+
+def open_device(
+    number: int,
+    path: str,
+    packed: PackedSettings | None = None,
+    late: LateSync | None = None,
+    is_kept_here: Callable[[bytes], bool] | None = None,
+) -> DeviceBlobs:
+    """The blobs on a device; nothing is read or made yet. `is_kept_here`: see `draw_token`."""
+    disk, random = OsDisk(), SystemRandom()
+    settings = packed or PackedSettings()
+    segments = PackedBlobs(
+        WriterPorts(disk, random, SystemThreads(), is_kept_here),
+        SystemClock(),
+        posixpath.join(path, _PACKED),
+        number,
+        settings.segment_size_bytes,
+        late,
+    )
+    files = FileBlobs(disk, path, number, random, late, is_kept_here)
+    return DeviceBlobs(files, segments, settings.blob_size_bytes_max, late)
+
+
+def _late_sync(
+    sync: SyncStrategy, marks: DeviceMarks, known: KnownDevice, metrics: UnsyncedMetrics
+) -> LateSync:
+    """The syncer of a device whose blobs are synced later."""
+
+    def failed(error: OperatingError) -> None:
+        marks.put_up(known.number, Mark.FAILED, known.path, str(error))
+
+    observer = metrics.of_device(known.number)
+    return LateSync(OsDisk(), sync, SystemClock(), SystemThreads(), failed, observer)
+
+
+@dataclass(frozen=True, slots=True)
+class NodeDevices:
+    """The devices, as a process uses them.
+
+    Attributes:
+        forgotten: the blobs of devices that were lost and taken off the books.
+    """
+
+    blobs: NodeBlobs
+    by_number: dict[int, DeviceBlobs]
+    paths: dict[int, str]
+    quarantine: NodeQuarantine
+    quarantine_directories: dict[int, str]
+    forgotten: tuple[ForgottenBlobs, ...]
+    marks: DeviceMarks
+    draining: tuple[KnownDevice, ...]
+
+    def late_syncs(self) -> dict[int, LateSync]:
+        """The syncers of devices whose blobs are synced later, by number."""
+        return {
+            number: blobs.late for number, blobs in self.by_number.items() if blobs.late is not None
+        }
+
+    def is_forgotten(self, blob_id: BlobId) -> bool:
+        """Whether a blob that is on no device was lost with one that was taken off the books."""
+        return any(each.may_have_had(blob_id) for each in self.forgotten)
+
+    def close(self) -> None:
+        """Syncs all blobs, and closes open files. Blocks. A failed sync is reported as any other:
+        no request is left to answer.
+        """
+        for blobs in self.by_number.values():
+            with contextlib.suppress(DeviceError):
+                blobs.close()
+
+
+async def watch_devices(
+    tasks: AsyncioTasks, devices: NodeDevices, metrics: HangingDevices
+) -> NoReturn:
+    """Logs devices that hang, and when they answer again, for ever."""
+    hanging: set[int] = set()
+    while True:
+        for number, path in devices.paths.items():
+            hangs = tasks.silence_s(number) >= DEVICE_PATIENCE_S
+            metrics.tell(number, hangs=hangs)
+            if hangs and number not in hanging:
+                hanging.add(number)
+                _logger.error(
+                    "device %d (%s) hangs: no answer for %.0f s. Until it answers, its blobs "
+                    "can't be read, and new ones go to other devices",
+                    number,
+                    path,
+                    DEVICE_PATIENCE_S,
+                )
+            elif not hangs and number in hanging:
+                hanging.discard(number)
+                _logger.warning("device %d (%s) answers again", number, path)
+        await tasks.sleep(_WATCH_INTERVAL_S)
+
+
+class CompactionOfDevice(Compaction):
+    """A `Compaction` that leaves a device alone that takes no writes."""
+
+    def __init__(self, compaction: Compaction, marks: DeviceMarks, number: int) -> None:
+        self._compaction = compaction
+        self._marks = marks
+        self._number = number
+
+    @override
+    def step(self) -> int:
+        if any(self._marks.has(self._number, mark) for mark in Mark):
+            return 0
+        return self._compaction.step()
+
+
+class DrainOfDevice:
+    """Empties a device, or copies its blobs once it takes no writes; and has it noted, once, that
+    it can go.
+    """
+
+    def __init__(
+        self,
+        devices: NodeDevices,
+        device: KnownDevice,
+        directory: DataDirectory,
+        named_blobs: BlobsByPrefix,
+        observer: DeviceDrainMetrics,
+    ) -> None:
+        number = device.number
+        source = devices.by_number[number]
+        self._drain = DeviceDrain(
+            number,
+            source,
+            devices.blobs,
+            lambda segment_id: named_blobs(packed_id_prefix(number, segment_id)),
+            observer,
+        )
+        self._rescue = DeviceRescue(number, source, devices.blobs, named_blobs, observer)
+        self._marks = devices.marks
+        self._directory = directory
+        self._device = device
+        self._is_noted = False
+
+    def step(self) -> int:
+        """See `DeviceDrain.step` and `DeviceRescue.step`."""
+        number = self._device.number
+        if self._marks.has(number, Mark.LOST):
+            return 0
+        is_failed = self._marks.has(number, Mark.FAILED)
+        size_bytes = self._rescue.step() if is_failed else self._drain.step()
+        if (self._drain.is_empty or self._rescue.is_complete) and not self._is_noted:
+            note_drained(OsDisk(), self._directory.devices, number)
+            self._is_noted = True
+            _logger.info(
+                "device %d (%s) %s: take it out of storage.devices, restart the server, and "
+                "remove the disk",
+                number,
+                self._device.path,
+                "has no blob that other devices lack" if is_failed else "is empty",
+            )
+        return size_bytes
+
+
+def open_node_devices(
+    directory: DataDirectory,
+    storage: StorageSettings | None = None,
+    sync: SyncStrategy = ALWAYS,
+    silence_s: Callable[[int], float] = lambda _: 0.0,
+    is_kept_here: Callable[[bytes], bool] | None = None,
+    *,
+    has_others: bool = False,
+) -> NodeDevices:
+    """The devices that the data directory knows.
+
+    Args:
+        storage: decides where data goes; None for readers.
+        silence_s: for how long a device, by its number, has answered nothing.
+        is_kept_here: see `draw_token`.
+        has_others: whether other nodes have copies: then blobs of a forgotten device are missing,
+            and fetched from them, not lost.
+
+    Raises:
+        CorruptionError, UnknownFormatError: the registry isn't what was written.
+    """
+    disk = OsDisk()
+    packed = None if storage is None else storage.packed
+    configured = {} if storage is None else {str(each.path): each for each in storage.devices}
+    devices: list[BlobDevice] = []
+    by_number: dict[int, DeviceBlobs] = {}
+    directories: dict[int, str] = {}
+    marks = DeviceMarks(disk, directory.devices.marks, is_reader=storage is None)
+    unsynced = None if sync.is_always else UnsyncedMetrics()
+    registry = read_registry(disk, directory.devices)
+    drained = [known.number for known in registry if known.was_drained and not known.is_forgotten]
+    forgotten = {
+        known.number: ForgottenBlobs(known.number, drained)
+        for known in registry
+        if known.is_forgotten and not has_others
+    }
+    for number, gone in forgotten.items():
+        # Nothing of it is looked for: its place is one that is always there.
+        place = directory.root
+        devices.append(
+            BlobDevice(number, place, gone, weight=0.0, has_identity=False, is_draining=True)
+        )
+    for known in registry:
+        if known.use is DeviceUse.REMOVED:
+            continue
+        setting = configured.get(known.path)
+        late = None if unsynced is None else _late_sync(sync, marks, known, unsynced)
+        blobs = by_number[known.number] = open_device(
+            known.number, known.path, packed, late, is_kept_here
+        )
+        is_default = known.path == directory.devices.default_device
+        root = directory.root if is_default else known.path
+        directories[known.number] = posixpath.join(root, _QUARANTINE)
+        if setting is not None:
+            classes = frozenset(setting.storage_classes)
+            weight = setting.weight
+        else:  # a device that the configuration has left out takes nothing
+            classes = frozenset()
+            weight = 0.0 if configured else 1.0
+        devices.append(
+            BlobDevice(
+                known.number,
+                known.path,
+                blobs,
+                weight,
+                classes,
+                has_identity=bool(known.device_id),
+                is_draining=not known.takes_blobs,
+            )
+        )
+    node_blobs = NodeBlobs(
+        devices,
+        disk,
+        marks,
+        SystemRandom(),
+        SystemClock(),
+        are_moved=any(known.was_drained for known in registry)
+        or any(number and blobs.files.has_foreign_blobs() for number, blobs in by_number.items()),
+        silence_s=silence_s,
+    )
+    quarantines = {
+        number: FileQuarantine(disk, by_number[number], path)
+        for number, path in directories.items()
+    }
+    quarantine = NodeQuarantine(node_blobs.holder_of, quarantines)
+    draining = tuple(
+        known for known in registry if known.use in (DeviceUse.DRAINING, DeviceUse.DRAINED)
+    )
+    paths = {device.number: device.path for device in devices if device.number in by_number}
+    return NodeDevices(
+        node_blobs,
+        by_number,
+        paths,
+        quarantine,
+        directories,
+        tuple(forgotten.values()),
+        marks,
+        draining,
+    )
+
+
+class DeviceWatch:
+    """The state of the devices, for metrics; called on another thread."""
+
+    def __init__(self, data_dir: str) -> None:
+        self._disk = OsDisk()
+        self._places = DataDirectory(data_dir, self._disk).devices
+        self._marks = DeviceMarks(self._disk, self._places.marks)
+
+    def __call__(self) -> Sequence[DeviceView]:
+        """All devices, by number."""
+        return [
+            self._look(known.number, known.path, _STATES[known.use])
+            for known in read_registry(self._disk, self._places)
+            if known.use is not DeviceUse.REMOVED
+        ]
+
+    def look(self, number: int) -> DeviceView:
+        """One of them."""
+        registry = read_registry(self._disk, self._places)
+        known = next(known for known in registry if known.number == number)
+        return self._look(number, known.path, _STATES[known.use])
+
+    def _look(self, number: int, path: str, state: DeviceState) -> DeviceView:
+        if self._marks.has(number, Mark.LOST):
+            return DeviceView(number, path, DeviceState.LOST)
+        if self._marks.has(number, Mark.FAILED) and state is not DeviceState.DRAINED:
+            state = DeviceState.FAILED
+        try:
+            free_bytes = self._disk.free_bytes(path)
+            used_bytes = self._disk.capacity_bytes(path) - free_bytes
+        except (DeviceError, FileNotFoundError):
+            return DeviceView(number, path, DeviceState.LOST)
+        return DeviceView(number, path, state, free_bytes, used_bytes)

@@ -1,0 +1,405 @@
+"""Re-encoding: rewrites blobs whose erasure coding no longer matches the nodes of the cluster.
+
+::
+
+    blobs that are too wide for the nodes ─────────────────┐
+    blobs that are too narrow, once the cluster is stable ─┴─> scan all rows; for each such extent:
+        copy it like a new object ── wait until the copy is as redundant as the original
+        ── commit MoveExtent, which applies only if the row is unchanged ── the original is garbage
+
+The bytes stay the same, encrypted or not, and so does all metadata. Rows that share a blob share
+its copy. Each extent is committed separately, so a restart or a new leader repeats almost no work.
+Checks become less frequent over time. The early checks find blobs that were being written during
+the change, and the later checks retry unreadable blobs.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections import OrderedDict
+from functools import partial
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
+
+from rucket.jobs.compaction import named_blobs
+from rucket.jobs.runner import Job, paced
+from rucket.jobs.throttle import pause_s
+from rucket.model.errors import (
+    CorruptionError,
+    DeviceUnavailableError,
+    UnknownFormatError,
+)
+from rucket.model.names import BlobId
+from rucket.model.records import Conflict, Content, Extent, ObjectMetadata
+from rucket.ports.index import Table
+from rucket.ports.jobs import JobName
+from rucket.service.commits import new_commit_id
+from rucket.service.s3.content_moving import copy_extent
+from rucket.service.s3.ingest import commit_new_blobs, discard
+from rucket.state.commands import MoveExtent
+from rucket.state.outcomes import Committed
+from rucket.state.row_contents import extents_of, read_whole_row
+from rucket.state.row_scan import read_rows
+from rucket.state.rows import UPLOAD, key_of_upload_row, parts_range, reference_count
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rucket.jobs.throttle import Throttle
+    from rucket.observe.repair_metrics import RepairMetrics
+    from rucket.ports.index import Snapshot
+    from rucket.service.gateway import Gateway
+    from rucket.state.row_contents import DecodedRow
+
+LOOK_S_MIN: Final = 30.0
+LOOK_S_MAX: Final = 60 * 60.0
+"""From one look to the next, which is twice as far each time."""
+
+SPREAD_S_MAX: Final = 60.0
+"""The time that nodes have to take a copy."""
+
+RETRY_S: Final = 10.0
+_UNREADABLE: Final = (CorruptionError, UnknownFormatError)
+
+_CHANGED_S: Final = 1.0
+_SPREAD_LOOK_S: Final = 0.1
+_ROWS_PER_SNAPSHOT: Final = 100
+_PLACES_MAX: Final = 1000
+_COPIES_MAX: Final = 10_000
+_BLOBS_PER_TURN: Final = 1000
+
+_logger = logging.getLogger(__name__)
+
+
+class Fit(Protocol):
+    """The nodes of the cluster, and the fragments that they can keep."""
+
+    @property
+    def prefix(self) -> bytes:
+        """The prefix of the ids of all blobs in fragments."""
+        ...
+
+    @property
+    def nodes(self) -> object:
+        """The nodes of the cluster; equal as long as they are the same."""
+        ...
+
+    def is_too_wide(self, blob_id: bytes) -> bool:
+        """Whether a blob has too many fragments for the nodes or their failure domains."""
+        ...
+
+    def is_as_safe(self, blob_id: BlobId, other_id: BlobId) -> bool:
+        """Whether as many nodes may be lost now before a blob is as before another one is, or as
+        many as it can ever bear. Blocks.
+        """
+        ...
+
+
+class Widening(Protocol):
+    """Decides when blobs are re-encoded in more fragments, and which blobs."""
+
+    def stable_period(self) -> object | None:
+        """Identifies the current period of stability, or is None while widening must wait.
+
+        Call this regularly, because it also observes the nodes.
+        """
+        ...
+
+    def is_too_narrow(self, extent: Extent) -> bool:
+        """Whether a new blob of this size would use less space or tolerate more failures."""
+        ...
+
+    def has_capacity(self) -> bool:
+        """Whether all nodes have enough free space. Blocks."""
+        ...
+
+
+class _Place(NamedTuple):
+    """A run of a blob that is to be written anew, and the row that names it."""
+
+    table: Table
+    row_key: bytes
+    extent: Extent
+    storage_class: str
+
+
+class Refitting:
+    """Re-encodes the blobs of a cluster, in steps, on its leader.
+
+    Args:
+        bytes_per_s_max: of copying.
+        throttle: the budget shared with other jobs.
+        widening: None if blobs are never widened.
+    """
+
+    def __init__(
+        self,
+        gateway: Gateway,
+        fit: Fit,
+        observer: RepairMetrics,
+        bytes_per_s_max: int,
+        throttle: Throttle | None = None,
+        *,
+        widening: Widening | None = None,
+    ) -> None:
+        self._widening = widening
+        self._widening_period: object | None = None
+        self._is_widening = False
+        self._has_skipped = False
+        self._gateway = gateway
+        self._fit = fit
+        self._observer = observer
+        self._pause_after = partial(pause_s, bytes_per_s_max=bytes_per_s_max, throttle=throttle)
+        self._copies: OrderedDict[Extent, Extent] = OrderedDict()
+        self._places: Iterator[_Place | None] | None = None
+        self._nodes: object = None
+        self._left_count = 0
+        self._has_changed = False
+        self._pause_s = LOOK_S_MIN
+        self._next_s = float("-inf")
+
+    def job(self) -> Job:
+        """The steps, with their schedule."""
+        return Job(
+            name=JobName.RE_ENCODING,
+            step=paced(self.step),
+            is_leaders=True,
+            yields=True,
+            retry_s=RETRY_S,
+            after_damage_s=RETRY_S,
+            stand_by=self.forget,
+        )
+
+    def forget(self) -> None:
+        """Another node leads."""
+        self._places, self._nodes, self._widening_period = None, None, None
+        self._tell(0)
+
+    async def step(self) -> float:
+        """Does a bounded piece of work, or writes one blob anew.
+
+        Returns:
+            How many seconds to wait before the next step.
+
+        Raises:
+            OperatingError: a blob can't be read, written or committed now. The next step goes on
+                behind it.
+        """
+        if self._nodes != self._fit.nodes:
+            self._nodes, self._places = self._fit.nodes, None
+            self._next_s, self._pause_s = float("-inf"), LOOK_S_MIN
+        period = None if self._widening is None else self._widening.stable_period()
+        if period != self._widening_period:
+            self._widening_period, self._is_widening = period, period is not None
+            self._next_s, self._pause_s = float("-inf"), LOOK_S_MIN
+            self._places = None
+        if self._places is None:
+            if self._gateway.clock.monotonic_s() < self._next_s:
+                return _CHANGED_S
+            await self._look()
+            return 0.0
+        started_s = self._gateway.clock.monotonic_s()
+        try:
+            place = next(self._places)
+        except StopIteration:
+            self._places = None
+            self._is_widening = self._is_widening and self._has_skipped
+            if self._has_changed:  # more may have come meanwhile
+                self._next_s = float("-inf")
+            return 0.0
+        if place is None:  # a pause of the same length leaves half of the process to others
+            return self._gateway.clock.monotonic_s() - started_s
+        # If an exception interrupts the work on this place, a later scan tries it again.
+        had_skipped, self._has_skipped = self._has_skipped, True
+        if not await self._may_rewrite(place):
+            return 0.0
+        with self._gateway.readers.begin():
+            await self._refit(place)
+        self._has_skipped = had_skipped
+        return 0.0
+
+    async def _may_rewrite(self, place: _Place) -> bool:
+        if self._fit.is_too_wide(place.extent.blob_id):
+            return True
+        if self._widening is None or not self._is_widening:
+            return False
+        return await self._gateway.tasks.run_blocking(self._widening.has_capacity)
+
+    def _is_too_narrow(self, extent: Extent) -> bool:
+        return self._widening is not None and self._widening.is_too_narrow(extent)
+
+    def _needs_rewrite(self, extent: Extent) -> bool:
+        if self._fit.is_too_wide(extent.blob_id):
+            return True
+        return self._is_widening and self._is_too_narrow(extent)
+
+    async def _look(self) -> None:
+        """Counts the backlog."""
+        count = 0
+        blob_ids = named_blobs(self._gateway.index, self._fit.prefix)
+        for number, blob_id in enumerate(blob_ids, 1):
+            count += self._fit.is_too_wide(blob_id)
+            if number % _BLOBS_PER_TURN == 0:
+                await self._gateway.tasks.sleep(0)
+        self._tell(count)
+        self._next_s = self._gateway.clock.monotonic_s() + self._pause_s
+        self._pause_s = min(2 * self._pause_s, LOOK_S_MAX)
+        self._has_changed = self._has_skipped = False
+        if count:
+            _logger.info("%d blobs with too many fragments for the nodes are rewritten", count)
+        if count or self._is_widening:
+            self._places = self._find_places()
+
+    def _tell(self, left_count: int) -> None:
+        self._left_count = left_count
+        self._observer.is_unfit(left_count)
+
+    # --- finding it
+
+    def _find_places(self) -> Iterator[_Place | None]:
+        """The places of all such blobs; None now and then, to let others have their turn."""
+        for table in (Table.OBJECTS, Table.OBJECT_VERSIONS, Table.CONFLICTS):
+            yield from self._search(table, b"", None)
+        position: bytes | None = b""
+        while position is not None:
+            with self._gateway.index.snapshot() as snapshot:
+                read = read_rows(snapshot, Table.UPLOADS, position, None, _ROWS_PER_SNAPSHOT)
+            for key, value in read.rows:
+                try:
+                    storage_class = UPLOAD.decode(value).template.storage_class
+                except _UNREADABLE:
+                    continue
+                start, stop = parts_range(key_of_upload_row(key)[1])
+                yield from self._search(Table.PARTS, start, stop, storage_class)
+            position = read.position
+
+    def _search(
+        self, table: Table, start: bytes, stop: bytes | None, storage_class: str = ""
+    ) -> Iterator[_Place | None]:
+        """The places in some rows. Damaged rows are left to the scrubber."""
+        position: bytes | None = start
+        while position is not None:
+            found: list[_Place] = []
+            with self._gateway.index.snapshot() as snapshot:
+                read = read_rows(snapshot, table, position, stop, _ROWS_PER_SNAPSHOT)
+                position = read.position
+                for key, value in read.rows:
+                    row = _readable(snapshot, table, key, value)
+                    if row is None:
+                        continue
+                    unfit = dict.fromkeys(filter(self._needs_rewrite, extents_of(row)))
+                    place_class = storage_class or _class_of(row)
+                    found += [_Place(table, key, each, place_class) for each in unfit]
+                    if len(found) >= _PLACES_MAX:
+                        position = key + b"\0"
+                        break
+            yield from found
+            yield None
+
+    def _is_there(self, place: _Place) -> bool:
+        """Whether the row names the blob still: others may have had their turn for long."""
+        with self._gateway.index.snapshot() as snapshot:
+            value = snapshot.get(place.table, place.row_key)
+            if value is None:
+                return False
+            row = _readable(snapshot, place.table, place.row_key, value)
+            return row is not None and place.extent in extents_of(row)
+
+    # --- writing it
+
+    async def _refit(self, place: _Place) -> None:
+        known = self._copies.get(place.extent)
+        if known is not None:
+            outcome = await self._gateway.commits.commit(self._move(place, known, is_shared=True))
+            if isinstance(outcome, Committed):
+                self._has_changed = True
+                self._note(place, known)
+                return
+            del self._copies[place.extent]
+        if not self._is_there(place):
+            self._has_changed = True
+            return
+        try:
+            moved = await self._copy(place)
+        except FileNotFoundError as error:
+            _logger.info("blob %s can't be rewritten: %s", place.extent.blob_id.hex(), error)
+            return
+        except CorruptionError as error:
+            _logger.error(  # noqa: TRY400 -- the message says it all
+                "blob %s cannot be re-encoded because it is unreadable: %s. "
+                "`rucket cluster lost-objects` lists the unrecoverable objects",
+                place.extent.blob_id.hex(),
+                error,
+            )
+            return
+        command = self._move(place, moved, is_shared=False)
+        outcome = await commit_new_blobs(self._gateway, command, Content(extents=(moved,)))
+        self._has_changed = True
+        if isinstance(outcome, Committed):
+            self._observer.refitted(moved.size_bytes)
+            self._note(place, moved)
+
+    async def _copy(self, place: _Place) -> Extent:
+        """A copy on so many nodes that the blob isn't needed any more."""
+        gateway = self._gateway
+        moved = await copy_extent(gateway, place.extent, place.storage_class, self._pause_after)
+        try:
+            self._require_improvement(place.extent, moved)
+            await self._await_nodes(BlobId(moved.blob_id), BlobId(place.extent.blob_id))
+        except BaseException:
+            await discard(gateway, Content(extents=(moved,)))
+            raise
+        return moved
+
+    def _require_improvement(self, extent: Extent, moved: Extent) -> None:
+        """If nodes fail, a write falls back to replicas. Those must not replace a healthy blob."""
+        if not self._fit.is_too_wide(extent.blob_id) and self._is_too_narrow(moved):
+            raise DeviceUnavailableError(
+                f"blob {extent.blob_id.hex()} cannot be widened now, because too few nodes accept "
+                "fragments. It will be retried"
+            )
+
+    async def _await_nodes(self, blob_id: BlobId, other_id: BlobId) -> None:
+        tasks, clock = self._gateway.tasks, self._gateway.clock
+        deadline_s = clock.monotonic_s() + SPREAD_S_MAX
+        while not await tasks.run_blocking(self._fit.is_as_safe, blob_id, other_id):
+            if clock.monotonic_s() >= deadline_s:
+                raise DeviceUnavailableError(
+                    f"too few nodes have taken the blob that replaces {other_id.hex()}"
+                )
+            await tasks.sleep(_SPREAD_LOOK_S)
+
+    def _move(self, place: _Place, moved: Extent, *, is_shared: bool) -> MoveExtent:
+        return MoveExtent(
+            commit_id=new_commit_id(self._gateway),
+            table=place.table,
+            row_key=place.row_key,
+            extent=place.extent,
+            moved=moved,
+            shares_blobs=is_shared,
+        )
+
+    def _note(self, place: _Place, moved: Extent) -> None:
+        """Notes that one row less names a blob. The other rows get the same copy."""
+        with self._gateway.index.snapshot() as snapshot:
+            is_needed = reference_count(snapshot, place.extent.blob_id) > 0
+        if not is_needed:
+            self._copies.pop(place.extent, None)
+            self._tell(max(0, self._left_count - 1))
+            return
+        self._copies[place.extent] = moved
+        if len(self._copies) > _COPIES_MAX:
+            self._copies.popitem(last=False)
+
+
+def _readable(snapshot: Snapshot, table: Table, key: bytes, value: bytes) -> DecodedRow | None:
+    try:
+        return read_whole_row(snapshot, table, key, value)
+    except _UNREADABLE:
+        return None
+
+
+def _class_of(row: DecodedRow) -> str:
+    """The storage class of a version's bytes."""
+    described = row.value.metadata if isinstance(row.value, Conflict) else row.value
+    assert isinstance(described, ObjectMetadata), "parts don't say it"
+    return described.storage_class

@@ -1,0 +1,661 @@
+"""The copies of another member, over HTTP with TLS: the `Member` port
+(`rucket.wire.internode.replica_server` answers).
+
+::
+
+    questions, reads    over a kept connection, in the caller's thread, within `ANSWER_S`
+    uploads, deletions  by up to `THREAD_COUNT` threads; how much may wait for them is bounded
+    watch               every `LOOK_S`: does somebody answer, where none has for `PATIENCE_S`?
+                           └── no ──> away: all that is under way is cut off, and nothing is begun
+                                      until it answers again
+    heartbeat           every second: how well is it? (`rucket.model.health`)
+
+So a member that is dead, or hangs, costs whoever needs it one short wait, and those after that
+nothing. One that takes long for a single thing, and answers the watch, isn't away.
+"""
+
+from __future__ import annotations
+
+import logging
+import ssl
+import threading
+from collections import deque
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import closing, suppress
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+from typing_extensions import override
+
+from rucket.model.copy_messages import (
+    CRC,
+    CRC_HEADER,
+    HEAD_SIZE_BYTES,
+    IDS_PER_REQUEST_MAX,
+    NUMBER,
+    PATH,
+    READ_SIZE_BYTES_MAX,
+    ROOM,
+    WORK,
+    MalformedMessageError,
+    decode_sizes,
+)
+from rucket.model.crc32c import crc32c
+from rucket.model.errors import DeviceError, DeviceUnavailableError
+from rucket.model.health import HEARTBEAT_S, Health, Heartbeats
+from rucket.model.records import UNDECODABLE
+from rucket.net.http_client import FAILURES, IDLE_S_MAX
+from rucket.net.refused_connections import explain_certificate
+from rucket.ports.cluster import NodeReport, NodeWork
+from rucket.ports.copies import BlobHead, CopyUpload, Member, PendingRead, Room
+from rucket.ports.jobs import JobStatus
+from rucket.ports.log import LogEntry
+from rucket.ports.spans import NO_SPAN, begin_span
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping, Sequence
+    from struct import Struct
+
+    from rucket.model.names import BlobId
+    from rucket.net.http_client import Connection, HttpAnswer, HttpClient
+    from rucket.ports.clock import Clock
+    from rucket.ports.spans import Span
+
+THREAD_COUNT: Final = 8
+CONNECT_S: Final = 2.0
+"""A machine that has too much to do shakes hands in that time all the same."""
+
+ANSWER_S: Final = 2.0
+DURABLE_S: Final = 30.0
+"""A device may take so long to sync a blob, and longer for a large one. One that hangs is found out
+by the watch."""
+
+SYNCED_BYTES_PER_S_MIN: Final = 10_000_000
+
+LOOK_S: Final = 0.5
+PATIENCE_S: Final = 1.0
+UPLOAD_WAITING_BYTES_MAX: Final = 4 * 1024 * 1024
+WAITING_BYTES_MAX: Final = 32 * 1024 * 1024
+DOOMED_MAX: Final = 100_000
+
+_FAILURES: Final = (*FAILURES, ValueError)
+"""The last one: of a connection that was cut off in another thread."""
+
+_logger = logging.getLogger(__name__)
+
+
+class CopiesClient(Member):
+    """Another member, for a process.
+
+    Args:
+        client: connects to its service for copies, and shows our certificate.
+        clock: says how long an answer takes.
+    """
+
+    def __init__(self, name: str, client: HttpClient, clock: Clock) -> None:
+        self.name = name
+        self.changed = threading.Condition()
+        self.waiting_bytes = 0
+        self._client = client
+        self._clock = clock
+        self._is_away = False
+        self._busy: dict[Connection, float] = {}
+        self._doomed: deque[BlobId] = deque()
+        self._is_deleting = False
+        self._threads = ThreadPoolExecutor(THREAD_COUNT, f"copies-{name}")
+        # Of their own: who sends may wait for a slow device, and who reads is waited for.
+        self._readers = ThreadPoolExecutor(THREAD_COUNT, f"fragments-{name}")
+        self._heartbeats = Heartbeats(clock.monotonic_s())
+        self._beaten_s = clock.monotonic_s()
+        self._is_closed = threading.Event()
+        self._watching = threading.Thread(target=self._watch, name=f"watch-{name}", daemon=True)
+        self._watching.start()
+
+    def close(self) -> None:
+        """Waits for what is on its way, which takes a bounded time, and ends all connections."""
+        self._threads.shutdown()
+        self._readers.shutdown()
+        self._is_closed.set()
+        self._watching.join()
+        self._client.close()
+
+    # --- is somebody there?
+
+    @property
+    @override
+    def is_away(self) -> bool:
+        return self._is_away
+
+    @property
+    @override
+    def is_unwell(self) -> bool:
+        return self.health is not Health.HEALTHY
+
+    @property
+    def health(self) -> Health:
+        """How well the member is."""
+        return self._heartbeats.health(self._clock.monotonic_s())
+
+    def _beat(self) -> None:
+        """Asks the member for a sign of life."""
+        began_s = self._clock.monotonic_s()
+        with suppress(DeviceError):
+            self._ask("GET", "")
+            now_s = self._clock.monotonic_s()
+            self._heartbeats.heard(now_s, now_s - began_s)
+
+    def _watch(self) -> None:
+        while not self._is_closed.wait(LOOK_S):
+            now_s = self._clock.monotonic_s()
+            with self.changed:
+                since_s = min(self._busy.values(), default=now_s)
+            self._client.close(IDLE_S_MAX)
+            if self._is_away or now_s - since_s > PATIENCE_S:
+                self._look()
+            elif now_s - self._beaten_s >= HEARTBEAT_S:
+                self._beaten_s = now_s
+                with suppress(RuntimeError):  # this client is being closed
+                    self._readers.submit(self._beat)
+
+    def _look(self) -> None:
+        """Asks whether somebody is there, over a connection of its own."""
+        try:
+            with closing(self._client.connect()) as connection:
+                connection.ask("GET", PATH, {}, b"", READ_SIZE_BYTES_MAX)
+        except _FAILURES as error:
+            self.is_gone(error)
+            return
+        if self._is_away:
+            now_s = self._clock.monotonic_s()
+            self._heartbeats.heard(now_s, 0.0)
+            self._is_away = False
+            _logger.warning("node %s answers again", self.name)
+
+    def is_gone(self, error: Exception) -> None:
+        """The member doesn't answer: nothing is asked of it until it does."""
+        with self.changed:
+            was_away, self._is_away = self._is_away, True
+            busy = list(self._busy)
+            self.changed.notify_all()
+        for connection in busy:
+            connection.cut_off()
+        self._client.close()
+        self._heartbeats.failed()
+        if not was_away:
+            if isinstance(error, ssl.SSLCertVerificationError):
+                reason = explain_certificate(error)
+            else:
+                reason = f"{type(error).__name__} {error}"
+            where = f"{self._client.host}, port {self._client.port}"
+            _logger.warning("node %s at %s doesn't answer: %s", self.name, where, reason)
+
+    def _unavailable(self) -> DeviceUnavailableError:
+        return DeviceUnavailableError(f"node {self.name} doesn't answer")
+
+    # --- connections
+
+    def connect(self, timeout_s: float) -> Connection:
+        """A connection that was kept, or a new one.
+
+        Raises:
+            DeviceUnavailableError: the member is away.
+        """
+        if not self._is_away:
+            try:
+                return self._client.take(timeout_s)
+            except _FAILURES as error:
+                self.is_gone(error)
+        raise self._unavailable()
+
+    def keep(self, connection: Connection, *, is_free: bool = True) -> None:
+        """See `HttpClient.keep`."""
+        self._client.keep(connection, is_free=is_free)
+        if self._is_away or self._is_closed.is_set():
+            self._client.close()  # all others were closed before
+
+    def begin(self, connection: Connection) -> None:
+        """A request waits for the node from now on; the watch has an eye on it."""
+        with self.changed:
+            self._busy[connection] = self._clock.monotonic_s()
+
+    def end(self, connection: Connection) -> None:
+        """The request waits no more."""
+        with self.changed:
+            self._busy.pop(connection, None)
+
+    def _ask(
+        self,
+        method: str,
+        path: str,
+        body: bytes = b"",
+        headers: dict[str, str] | None = None,
+        timeout_s: float = ANSWER_S,
+    ) -> HttpAnswer:
+        """The node's answer to a request.
+
+        Raises:
+            DeviceUnavailableError: there is none.
+        """
+        connection = self.connect(timeout_s)
+        self.begin(connection)
+        try:
+            answer = connection.ask(
+                method, PATH + path, headers or {}, body, READ_SIZE_BYTES_MAX + 1
+            )
+        except _FAILURES as error:
+            connection.close()
+            raise self._unavailable() from error
+        finally:
+            self.end(connection)
+        # A node that does not know a request closes the connection if it has not read the body.
+        is_refused = answer.status == HTTPStatus.METHOD_NOT_ALLOWED
+        self.keep(connection, is_free=answer.is_whole and not is_refused)
+        return answer
+
+    def _refusal(self, answer: HttpAnswer) -> DeviceError:
+        reason = answer.body[:200].decode(errors="replace")
+        return DeviceError(f"node {self.name} answers {answer.status}: {reason}")
+
+    # --- questions
+
+    @override
+    def read(self, blob_id: BlobId, offset: int, size_bytes: int) -> bytes:
+        return self._read(self._begin_span("read replica"), blob_id, offset, size_bytes)
+
+    def _begin_span(self, name: str) -> Span:
+        return begin_span(name, **{"rucket.node": self.name})
+
+    def _read(self, span: Span, blob_id: BlobId, offset: int, size_bytes: int) -> bytes:
+        with span:
+            headers = {**span.headers, "range": f"bytes={offset}-{offset + size_bytes - 1}"}
+            answer = self._ask("GET", f"/{blob_id.hex()}", headers=headers)
+            if answer.status == HTTPStatus.NOT_FOUND:
+                raise FileNotFoundError(f"node {self.name} has no blob {blob_id.hex()}")
+            if answer.status != HTTPStatus.PARTIAL_CONTENT:
+                raise self._refusal(answer)
+            data = answer.body
+            if len(data) != size_bytes or answer.headers[CRC_HEADER] != str(crc32c(data)):
+                raise DeviceError(f"a blob from node {self.name} was damaged on its way")
+            return data
+
+    @override
+    def read_soon(self, blob_id: BlobId, offset: int, size_bytes: int) -> PendingRead:
+        span = self._begin_span("read replica")
+        try:
+            reading = self._readers.submit(self._read, span, blob_id, offset, size_bytes)
+        except RuntimeError:  # this client is being closed
+            span.end("closed")
+            reading = Future()
+            reading.set_exception(self._unavailable())
+        return _PendingRead(reading)
+
+    @override
+    def sizes(self, blob_ids: Sequence[BlobId]) -> list[int | None]:
+        found: list[int | None] = []
+        with self._begin_span("find replica") as span:
+            for start in range(0, len(blob_ids), IDS_PER_REQUEST_MAX):
+                some = blob_ids[start : start + IDS_PER_REQUEST_MAX]
+                answer = self._ask("POST", "/sizes", b"".join(some), {**span.headers})
+                if answer.status != HTTPStatus.OK:
+                    raise self._refusal(answer)
+                try:
+                    found += decode_sizes(answer.body, len(some))
+                except MalformedMessageError as error:
+                    raise DeviceError(
+                        f"node {self.name} sends an invalid answer: {error}"
+                    ) from error
+        return found
+
+    @override
+    def heads(self, blob_ids: Sequence[BlobId]) -> list[BlobHead | None]:
+        found: list[BlobHead | None] = []
+        for start in range(0, len(blob_ids), IDS_PER_REQUEST_MAX):
+            some = blob_ids[start : start + IDS_PER_REQUEST_MAX]
+            answer = self._ask("POST", "/heads", b"".join(some), timeout_s=DURABLE_S)
+            if answer.status == HTTPStatus.METHOD_NOT_ALLOWED:  # an earlier release
+                found += map(self._read_head, some, self.sizes(some))
+                continue
+            if answer.status != HTTPStatus.OK:
+                raise self._refusal(answer)
+            try:
+                heads = msgspec.msgpack.decode(answer.body, type=list[BlobHead | None])
+            except UNDECODABLE as error:
+                raise DeviceError(f"node {self.name} sent invalid blob headers: {error}") from error
+            if len(heads) != len(some):
+                raise DeviceError(
+                    f"node {self.name} sent {len(heads)} blob headers instead of {len(some)}"
+                )
+            found += heads
+        return found
+
+    def _read_head(self, blob_id: BlobId, size_bytes: int | None) -> BlobHead | None:
+        if size_bytes is None:
+            return None
+        head_size_bytes = min(size_bytes, HEAD_SIZE_BYTES)
+        try:
+            return BlobHead(
+                size_bytes, self.read(blob_id, 0, head_size_bytes) if size_bytes else b""
+            )
+        except DeviceUnavailableError:
+            raise
+        except (DeviceError, FileNotFoundError):
+            return None
+
+    @override
+    def report(self) -> NodeReport | None:
+        answer = self._ask("GET", "/report")
+        if answer.status == HTTPStatus.NOT_FOUND:  # an earlier release
+            return None
+        if answer.status != HTTPStatus.OK:
+            raise self._refusal(answer)
+        try:
+            return msgspec.json.decode(answer.body, type=NodeReport)
+        except UNDECODABLE as error:
+            raise DeviceError(f"node {self.name} sent an invalid report: {error}") from error
+
+    @override
+    def floor_hlc(self) -> int:
+        return int(self._numbers("/floor", NUMBER)[0])
+
+    @override
+    def work(self) -> NodeWork:
+        return NodeWork(*self._numbers("/work", WORK))
+
+    @override
+    def room(self) -> Room:
+        return Room(*self._numbers("/room", ROOM))
+
+    def _numbers(self, path: str, numbers: Struct) -> tuple[Any, ...]:
+        answer = self._ask("GET", path)
+        if answer.status != HTTPStatus.OK or len(answer.body) != numbers.size:
+            raise self._refusal(answer)
+        return numbers.unpack(answer.body)
+
+    @override
+    def log(self, after: int) -> Sequence[LogEntry]:
+        answer = self._ask("GET", f"/log/{after}", timeout_s=DURABLE_S)
+        if answer.status != HTTPStatus.OK:
+            raise self._refusal(answer)
+        try:
+            entries = msgspec.msgpack.decode(answer.body, type=list[LogEntry])
+        except msgspec.DecodeError as error:
+            raise DeviceError(f"node {self.name} isn't understood: {error}") from error
+        if not entries or entries[0].sequence_number != after + 1:
+            raise DeviceError(f"node {self.name} answers with other records than the next ones")
+        return entries
+
+    @override
+    def jobs(self) -> tuple[JobStatus, ...]:
+        answer = self._ask("GET", "/jobs")
+        try:
+            if answer.status == HTTPStatus.OK:
+                return msgspec.json.decode(answer.body, type=tuple[JobStatus, ...])
+        except UNDECODABLE as error:
+            raise DeviceError(f"node {self.name} says something unknown of its jobs") from error
+        raise self._refusal(answer)
+
+    # --- what is done in threads
+
+    def submit(self, work: Callable[[], None]) -> bool:
+        """Has a thread do `work`, which raises nothing; False if this client is being closed."""
+        try:
+            self._threads.submit(work)
+        except RuntimeError:
+            return False
+        return True
+
+    @override
+    def delete_soon(self, blob_ids: Sequence[BlobId]) -> None:
+        """Blobs on a node that isn't reached now are removed there as orphans."""
+        with self.changed:
+            if self._is_away or len(self._doomed) > DOOMED_MAX:
+                return
+            self._doomed.extend(blob_ids)
+            starts, self._is_deleting = not self._is_deleting, True
+        if starts:
+            self.submit(self._delete)
+
+    def _delete(self) -> None:
+        while True:
+            with self.changed:
+                count = min(len(self._doomed), IDS_PER_REQUEST_MAX)
+                some = [self._doomed.popleft() for _ in range(count)]
+                if not some:
+                    self._is_deleting = False
+                    return
+            try:
+                answer = self._ask("POST", "/delete", b"".join(some), timeout_s=DURABLE_S)
+                if answer.status != HTTPStatus.OK:
+                    raise self._refusal(answer)
+            except DeviceError as error:
+                _logger.info("%d blobs are left as orphans, to be removed later: %s", count, error)
+
+    @override
+    def send_batch(self, batch: bytes, ended: Callable[[bool], None]) -> None:
+        span = self._begin_span("send replicas")
+        ended = _ending(span, ended)
+        if not self.wait_for_room(lambda: False):
+            ended(False)  # noqa: FBT003 - a port calls it
+            return
+        self.count(len(batch))
+
+        def send() -> None:
+            is_taken = False
+            try:
+                answer = self._ask("POST", "/batch", batch, {**span.headers}, timeout_s=DURABLE_S)
+                is_taken = answer.status == HTTPStatus.OK
+                if not is_taken:
+                    _logger.warning("replicas aren't taken: %s", self._refusal(answer))
+            except DeviceUnavailableError as error:
+                _logger.debug("replicas aren't taken: %s", error)
+            finally:
+                self.count(-len(batch))
+                ended(is_taken)
+
+        if not self.submit(send):
+            self.count(-len(batch))
+            ended(False)  # noqa: FBT003 - a port calls it
+
+    @override
+    def send(
+        self, blob_id: BlobId, size_bytes: int | None, ended: Callable[[bool], None]
+    ) -> CopyUpload:
+        span = self._begin_span("send replica")
+        return _Upload(self, blob_id, size_bytes, _ending(span, ended), span.headers)
+
+    def wait_for_room(self, is_enough: Callable[[], bool]) -> bool:
+        """Returns once not too much waits to be sent, or `is_enough`; whether the member is there.
+        Each thing that waits is sent or given up in a bounded time.
+        """
+        with self.changed:
+            while not self._is_away and not is_enough() and self.waiting_bytes >= WAITING_BYTES_MAX:
+                self.changed.wait()
+            return not self._is_away
+
+    def count(self, size_bytes: int) -> None:
+        """So many bytes more wait to be sent."""
+        with self.changed:
+            self.waiting_bytes += size_bytes
+            if size_bytes < 0:
+                self.changed.notify_all()
+
+
+def _ending(span: Span, ended: Callable[[bool], None]) -> Callable[[bool], None]:
+    """`ended`, with which the span is over."""
+    if span is NO_SPAN:
+        return ended
+
+    def end(has_it: bool) -> None:  # noqa: FBT001 - a port calls it
+        span.end("" if has_it else "refused")
+        ended(has_it)
+
+    return end
+
+
+class _PendingRead(PendingRead):
+    """A read that runs in a thread."""
+
+    def __init__(self, reading: Future[bytes]) -> None:
+        self._reading = reading
+
+    @override
+    def wait(self, seconds: float) -> bytes | None:
+        try:
+            return self._reading.result(seconds)
+        except TimeoutError:
+            return None
+
+
+class _Upload(CopyUpload):
+    """A blob on its way. Its connection is its own until it ends; a thread has it only while there
+    is something to send, so that clients who are slow take none.
+    """
+
+    def __init__(
+        self,
+        client: CopiesClient,
+        blob_id: BlobId,
+        size_bytes: int | None,
+        ended: Callable[[bool], None],
+        trace: Mapping[str, str],
+    ) -> None:
+        self._client = client
+        self._blob_id = blob_id
+        self._size_bytes = size_bytes
+        self._ended = ended
+        self._trace = trace
+        self._pieces: deque[bytes] = deque()
+        self._waiting_bytes = 0
+        self._is_running = False
+        self._has_all = False
+        self._is_over = False
+        self._connection: Connection | None = None
+        self._crc = 0
+        self._sent_bytes = 0
+
+    @override
+    def write(self, piece: bytes) -> None:
+        client = self._client
+        client.wait_for_room(lambda: self._is_over)
+        with client.changed:
+            while not self._is_over and self._waiting_bytes >= UPLOAD_WAITING_BYTES_MAX:
+                client.changed.wait()
+            if self._is_over:
+                return
+            self._pieces.append(piece)
+            self._waiting_bytes += len(piece)
+            client.waiting_bytes += len(piece)
+        self._go_on()
+
+    @override
+    def finish(self) -> None:
+        with self._client.changed:
+            self._has_all = True
+        self._go_on()
+
+    @override
+    def abort(self) -> None:
+        if not self._has_all:
+            self._end(has_it=False)
+
+    def _go_on(self) -> None:
+        with self._client.changed:
+            if self._is_running or self._is_over:
+                return
+            self._is_running = True
+        if not self._client.submit(self._send):
+            self._end(has_it=False)
+
+    def _end(self, *, has_it: bool) -> None:
+        """Once, in whatever thread; the others see it."""
+        client = self._client
+        with client.changed:
+            if self._is_over:
+                return
+            self._is_over = True
+            client.waiting_bytes -= self._waiting_bytes
+            self._waiting_bytes = 0
+            self._pieces.clear()
+            client.changed.notify_all()
+            connection = None if self._is_running else self._connection
+        if connection is not None:
+            connection.close()
+        self._ended(has_it)
+
+    def _send(self) -> None:
+        """Sends what there is."""
+        try:
+            while self._send_next():
+                pass
+        except (*_FAILURES, DeviceError) as error:
+            _logger.debug("a replica isn't taken by node %s: %s", self._client.name, error)
+            self._end(has_it=False)
+        finally:
+            if self._is_over and self._connection is not None:
+                self._connection.close()
+
+    def _send_next(self) -> bool:
+        """Sends a piece, or the end; False if there is neither."""
+        client = self._client
+        with client.changed:
+            piece = self._pieces.popleft() if self._pieces else b""
+            if self._is_over or not (piece or self._has_all):
+                self._is_running = False
+                return False
+        connection = self._connection
+        if connection is None:
+            connection = self._connection = client.connect(DURABLE_S)
+            self._send_head(connection)
+        elif client.is_away:  # it may have been so while there was nothing to send
+            raise DeviceError("it doesn't answer")
+        client.begin(connection)
+        try:
+            if piece:
+                self._crc = crc32c(piece, self._crc)
+                self._sent_bytes += len(piece)
+                self._send_bytes(connection, piece)
+            else:
+                self._send_end(connection)
+        finally:
+            client.end(connection)
+        if not piece:
+            self._connection = None
+            client.keep(connection)
+            self._end(has_it=True)
+        with client.changed:
+            if not self._is_over:
+                self._waiting_bytes -= len(piece)
+                client.waiting_bytes -= len(piece)
+                client.changed.notify_all()
+        return True
+
+    def _send_head(self, connection: Connection) -> None:
+        connection.putrequest("PUT", f"{PATH}/{self._blob_id.hex()}", skip_accept_encoding=True)
+        if self._size_bytes is None:
+            connection.putheader("transfer-encoding", "chunked")
+        else:
+            connection.putheader("content-length", str(self._size_bytes + CRC.size))
+        for name, value in self._trace.items():
+            connection.putheader(name, value)
+        connection.endheaders()
+
+    def _send_bytes(self, connection: Connection, data: bytes) -> None:
+        with connection.corked(len(data)):
+            if self._size_bytes is None:
+                connection.send(b"%x\r\n" % len(data))
+                connection.send(data)
+                connection.send(b"\r\n")
+            else:
+                connection.send(data)
+
+    def _send_end(self, connection: Connection) -> None:
+        self._send_bytes(connection, CRC.pack(self._crc))
+        if self._size_bytes is None:
+            connection.send(b"0\r\n\r\n")
+        connection.sock.settimeout(DURABLE_S + self._sent_bytes / SYNCED_BYTES_PER_S_MIN)
+        answer = connection.getresponse()
+        data = answer.read(READ_SIZE_BYTES_MAX)
+        if answer.status != HTTPStatus.OK:
+            reason = data[:200].decode(errors="replace")
+            raise DeviceError(f"it answers {answer.status}: {reason}")

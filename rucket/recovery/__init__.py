@@ -1,0 +1,1 @@
+"""Offline verification and repair of a data directory that no server is using."""

@@ -1,0 +1,41 @@
+"""Exclusive access to a data directory, for commands that work while no server does."""
+
+from __future__ import annotations
+
+import os
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING
+
+from rucket.datadir.access import prepare_data_directory
+from rucket.datadir.data_directory import DataDirectory
+from rucket.disk.os_disk import OsDisk
+from rucket.model.errors import ConfigurationError, CorruptionError, DataDirectoryError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+
+@contextmanager
+def offline(data_dir: Path, instead: str) -> Iterator[None]:
+    """Holds the lock of a data directory.
+
+    Args:
+        instead: the advice to an operator whose server runs on it.
+
+    Raises:
+        ConfigurationError: it is no data directory, or a server uses it.
+        UnknownFormatError: a newer Rucket has written it.
+    """
+    if not (data_dir / "rucket.json").is_file() and not (data_dir / "wal").is_dir():
+        raise ConfigurationError(f"{data_dir} is no data directory of Rucket")
+    try:
+        lock_descriptor = prepare_data_directory(data_dir)
+    except DataDirectoryError as error:
+        raise ConfigurationError(f"{error}; {instead}") from error
+    try:
+        with suppress(CorruptionError, FileNotFoundError):  # reported by callers that need it
+            DataDirectory(str(data_dir), OsDisk()).read_identity()
+        yield
+    finally:
+        os.close(lock_descriptor)

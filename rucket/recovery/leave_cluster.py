@@ -1,0 +1,142 @@
+"""Taking a node out of a cluster whose majority is lost for good, with all its data.
+
+The log and index of a cluster's node are those of a single node, up to the last command it knows to
+be committed. Acknowledged writes may be behind that, in its journal: so all of the journal counts.
+Its last entries may never have been acknowledged; that can't be told any more.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import posixpath
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from rucket.cluster.consensus.journal import Journal
+from rucket.cluster.log.committed_commands import CommittedCommands
+from rucket.cluster.log.consensus_state import forget_cluster
+from rucket.cluster.placement import has_only_share
+from rucket.datadir.data_directory import DataDirectory
+from rucket.disk.os_disk import OsDisk
+from rucket.model.errors import ConfigurationError
+from rucket.model.names import ID_SIZE_BYTES
+from rucket.model.records import NodeState
+from rucket.ports.log import LogEntry
+from rucket.recovery.exclusive_access import offline
+from rucket.runtime.asyncio_tasks import AsyncioTasks
+from rucket.runtime.system import SystemClock, SystemRandom
+from rucket.state.commands import ForgetCluster, encode_command
+from rucket.state.rows import agreed_placement, applied_position, cluster_nodes
+from rucket.store.index.sqlite_index import SqliteIndex
+from rucket.store.wal.repair import begin_log
+from rucket.store.wal.segment_files import segment_names
+from rucket.store.wal.wal import Wal
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+
+@dataclass(frozen=True, slots=True)
+class Leaving:
+    """The result of leaving.
+
+    Attributes:
+        members: the nodes of the cluster, as this one knew them last.
+        added_count: how many of them it didn't know to be committed.
+        journal: where its journal is kept, once it has left.
+        has_only_share: whether some blobs that its rows name are only on other nodes.
+    """
+
+    members: tuple[str, ...]
+    command_count: int
+    added_count: int
+    journal: str
+    has_only_share: bool
+
+
+def leave_cluster(data_dir: Path, *, is_confirmed: bool) -> Leaving:
+    """Finds out a node's share of its cluster's data and, if that is confirmed, makes it one on its
+    own. After a crash, calling it again finishes it.
+
+    Raises:
+        ConfigurationError: it is no data directory, a server uses it, or it belongs to no cluster.
+        CorruptionError: journal or log can't be read.
+    """
+    with offline(data_dir, "stop it first"):
+        return asyncio.run(_leave(data_dir, is_confirmed=is_confirmed))
+
+
+async def _leave(data_dir: Path, *, is_confirmed: bool) -> Leaving:
+    disk, clock, random = OsDisk(), SystemClock(), SystemRandom()
+    directory = DataDirectory(str(data_dir), disk)
+    if not segment_names(disk, directory.journal):
+        raise ConfigurationError(f"{data_dir} isn't that of a node of a cluster")
+    tasks = AsyncioTasks(1)
+    storage = Wal(disk, directory.journal, tasks, clock, random)
+    commands = CommittedCommands(Wal(disk, directory.log, tasks, clock, random))
+    index = SqliteIndex(directory.index, disk)
+    try:
+        storage.open()
+        journal = Journal()
+        records = storage.replay(storage.first_sequence_number() - 1)
+        journal.load(record for batch in records for record in batch)
+        with index.snapshot() as snapshot:
+            position = applied_position(snapshot)
+            nodes = [each for each in cluster_nodes(snapshot) if each.state is not NodeState.GONE]
+            is_share = has_only_share(len(nodes), agreed_placement(snapshot).choice)
+        commands.open(*position)
+        before = max(position[0], commands.last)
+        # Entries fetched lately from others replace its own.
+        end = journal.commit_index if journal.is_overtaken else journal.last_index
+        last = max(before, journal.sequence_number_at(end))
+        members = sorted(name.partition("/")[0] for name in journal.members_at(journal.last_index))
+        kept = f"{directory.journal}-left-{random.token_bytes(4).hex()}"
+        leaving = Leaving(tuple(members), last, last - before, kept, is_share)
+        if not is_confirmed:
+            return leaving
+        commands.catch_up(journal, end)
+        forget = encode_command(ForgetCluster(random.token_bytes(ID_SIZE_BYTES)))
+        entry = LogEntry(commands.last + 1, commands.last_hlc + 1, forget)
+        commands.log.take_over_at_once([entry])
+    finally:
+        tasks.close()
+        storage.close()
+        commands.log.close()
+        index.close()
+    forget_cluster(disk, directory.journal)
+    disk.rename(directory.journal, kept)
+    disk.sync_directory(posixpath.dirname(kept))
+    return leaving
+
+
+def keep_blobs_alone(data_dir: Path, *, is_confirmed: bool) -> str:
+    """Has a remaining node of a cluster forget all but its blobs, so that it can join the cluster
+    that another one was recovered to. After a crash, calling it again finishes it.
+
+    Returns:
+        Where the rest is kept.
+
+    Raises:
+        ConfigurationError: it is no data directory, a server uses it, or it belongs to no cluster.
+    """
+    disk, random = OsDisk(), SystemRandom()
+    directory = DataDirectory(str(data_dir), disk)
+    with offline(data_dir, "stop it first"):
+        if not segment_names(disk, directory.journal):
+            raise ConfigurationError(f"{data_dir} isn't that of a node of a cluster")
+        kept = posixpath.join(directory.root, f"forgotten-{random.token_bytes(4).hex()}")
+        if not is_confirmed:
+            return kept
+        disk.make_directory(kept)
+        index = posixpath.dirname(directory.index)
+        for path in (index, directory.checkpoints, directory.seed, directory.log):
+            with suppress(FileNotFoundError):
+                disk.rename(path, posixpath.join(kept, posixpath.basename(path)))
+        begin_log(disk, directory.log, 1, 1, random)
+        forget_cluster(disk, directory.journal)
+        # Last: it says that there is something to do.
+        disk.rename(directory.journal, posixpath.join(kept, posixpath.basename(directory.journal)))
+        disk.sync_directory(kept)
+        disk.sync_directory(directory.root)
+    return kept

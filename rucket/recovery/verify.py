@@ -1,0 +1,373 @@
+"""Checking everything below a data directory, while no server uses it.
+
+::
+
+    lock ── rucket.json ── log ── checkpoints ── index ── position in the log ── blobs
+
+Nothing is repaired and nothing is changed but the lock file.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from contextlib import closing
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from rucket.datadir.data_directory import SEALING_KEY_SIZE_BYTES, DataDirectory
+from rucket.datadir.key_registry import KeyRegister
+from rucket.datadir.member_registry import MemberRegister
+from rucket.devices.node_devices import NodeDevices, open_node_devices
+from rucket.disk.os_disk import OsDisk
+from rucket.jobs.blob_scrubbing import verify_blob
+from rucket.model.errors import (
+    CorruptionError,
+    DataDirectoryError,
+    DeviceUnavailableError,
+    OperatingError,
+    UnknownFormatError,
+)
+from rucket.model.names import BlobId
+from rucket.recovery.exclusive_access import offline
+from rucket.recovery.report import Area, VerifyReport
+from rucket.recovery.verify_index import IndexCheck, check_position
+from rucket.store.blobs.blob_ids import coding_of
+from rucket.store.blobs.device_preparation import read_identity, read_registry
+from rucket.store.blobs.device_records import IDENTITY_NAME, DeviceUse
+from rucket.store.blobs.packed.segment_inspection import check_all_segments
+from rucket.store.checkpoints.files import SUFFIX, look_at_checkpoint, verify_checkpoint
+from rucket.store.index.sqlite_index import SqliteIndexReader
+from rucket.store.rebuilding import is_reached
+from rucket.store.wal.reader import LogCheck, LogExtent, check_log
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rucket.ports.blobs import Blobs
+    from rucket.ports.disk import Disk
+    from rucket.recovery.report import Progress
+    from rucket.store.blobs.packed.packed_blobs import PackedBlobs
+    from rucket.store.checkpoints.files import CheckpointFile
+
+_REPORT_SUFFIX: Final = ".json"
+_IDS_PER_LIST: Final = 1000
+
+
+def no_progress(stage: str, done: int, total: int | None) -> None:
+    """For callers without a use for progress."""
+
+
+def verify_data_directory(
+    data_dir: Path, sealing_key: bytes | None, progress: Progress = no_progress
+) -> VerifyReport:
+    """Reads all of it.
+
+    Args:
+        sealing_key: 32 bytes, if the configuration has one; else the key file is used.
+
+    Raises:
+        ConfigurationError: it is no data directory, or a server uses it.
+    """
+    with offline(data_dir, "a running server verifies itself"):
+        return _verify(data_dir, sealing_key, progress)
+
+
+def _verify(data_dir: Path, sealing_key: bytes | None, progress: Progress) -> VerifyReport:
+    report = VerifyReport(str(data_dir))
+    disk = OsDisk()
+    directory = DataDirectory(str(data_dir), disk)
+    key = _check_small_files(directory, sealing_key, report)
+
+    def log_progress(done: int, total: int) -> None:
+        progress("log segments", done, total)
+
+    log = check_log(disk, directory.log, log_progress)
+    for what, detail in log.problems:
+        report.add(Area.LOG, what, detail)
+    report.figures["log"] = {
+        "segments": log.segment_count,
+        "records": log.record_count,
+        "first_record": log.first_sequence_number,
+        "last_record": log.last_sequence_number,
+    }
+    if log.tail_size_bytes:
+        report.notes.append(
+            f"{log.tail_size_bytes} bytes at the log's end belong to a batch that a crash cut off; "
+            "the next start drops it: it was never acknowledged"
+        )
+    checkpoints = check_checkpoints(disk, directory.checkpoints, report, progress)
+    is_rebuildable = can_be_rebuilt(log, checkpoints)
+    index = IndexCheck(key, report, progress)
+    is_index_there = _check_index(directory, index, log, report)
+    devices = _open_devices(directory, disk, report)
+    if devices is not None and is_index_there:
+        for device in devices.by_number.values():
+            check_segments(device.packed, index, report, progress)
+        check_blobs(devices.blobs, index, report, progress)
+    _check_master_keys(KeyRegister(disk, directory.key_register), index, report)
+    if devices is not None:
+        for quarantine in devices.quarantine_directories.values():
+            _note_quarantine(Path(quarantine), report)
+    _say_repairs(report, is_rebuildable=is_rebuildable)
+    return report
+
+
+def _open_devices(directory: DataDirectory, disk: Disk, report: VerifyReport) -> NodeDevices | None:
+    """The devices that can be found; None if their registry can't be read."""
+    try:
+        all_known = read_registry(disk, directory.devices)
+    except (CorruptionError, UnknownFormatError) as error:
+        report.add(Area.DIRECTORY, "devices.json", str(error))
+        return None
+    for known in all_known:
+        if known.is_forgotten:
+            report.notes.append(
+                f"device {known.number} ({known.path}) is forgotten: what was only there is lost"
+            )
+        if known.use is DeviceUse.REMOVED:
+            continue
+        path = f"{known.path}/{IDENTITY_NAME}"
+        try:
+            identity = read_identity(disk, path)
+        except (FileNotFoundError, OperatingError) as error:
+            if known.device_id:  # else it was restored, and not started yet
+                report.add(Area.DIRECTORY, f"device {known.number}", f"it is lost: {error}")
+            continue
+        if (identity.number, identity.device_id) != (known.number, known.device_id):
+            report.add(Area.DIRECTORY, f"device {known.number}", f"{path} is another one's")
+    return open_node_devices(directory)
+
+
+def _check_small_files(
+    directory: DataDirectory, sealing_key: bytes | None, report: VerifyReport
+) -> bytes:
+    """Looks at identity and sealing key; the key, or another one where there is none."""
+    try:
+        directory.read_identity()
+    except FileNotFoundError:
+        report.add(Area.DIRECTORY, "rucket.json", "it is missing")
+    except (CorruptionError, UnknownFormatError) as error:
+        report.add(Area.DIRECTORY, "rucket.json", str(error))
+    try:
+        MemberRegister(OsDisk(), directory.members).read()
+    except (CorruptionError, UnknownFormatError) as error:
+        report.add(Area.DIRECTORY, "state/members.json", str(error))
+    if sealing_key is not None:
+        return sealing_key
+    try:
+        return directory.read_sealing_key()
+    except FileNotFoundError:
+        report.add(Area.DIRECTORY, "keys/sealing.key", "it is missing")
+    except CorruptionError as error:
+        report.add(Area.DIRECTORY, "keys/sealing.key", error.detail)
+    return bytes(SEALING_KEY_SIZE_BYTES)
+
+
+def _check_index(
+    directory: DataDirectory, check: IndexCheck, log: LogCheck, report: VerifyReport
+) -> bool:
+    """Whether there is one, so that blobs can be compared with it."""
+    report.figures["index"] = {}
+    try:
+        index = SqliteIndexReader(directory.index, is_inspection=True)
+    except DataDirectoryError:
+        if log.is_complete:
+            report.notes.append("there is no index; the next start builds it from the log")
+        else:
+            report.add(Area.INDEX, "the index", "it is missing")
+        return False
+    except (CorruptionError, UnknownFormatError) as error:
+        report.add(Area.INDEX, "the index", str(error))
+        return False
+    try:
+        check.read(index)
+        check_position(index, log, report)
+    except CorruptionError as error:
+        report.add(Area.INDEX, error.what, error.detail)
+        check.is_whole = False
+    finally:
+        index.close()
+    return True
+
+
+def _check_master_keys(register: KeyRegister, index: IndexCheck, report: VerifyReport) -> None:
+    """Compares the master keys that objects need with those that a start asks for. Nothing is
+    decrypted: that takes no key.
+    """
+    try:
+        listed = {key.id for key in register.read()}
+    except (CorruptionError, UnknownFormatError) as error:
+        report.add(Area.DIRECTORY, "keys/encryption.json", str(error))
+        return
+    if not listed and not index.key_ids:
+        return
+    report.figures["encryption"] = {
+        f"under_{key_id}": index.key_ids[key_id] for key_id in sorted(listed | set(index.key_ids))
+    }
+    for key_id in sorted(set(index.key_ids) - listed):
+        detail = f"objects are encrypted under master key {key_id}, which it doesn't list"
+        report.add(Area.DIRECTORY, "keys/encryption.json", detail)
+
+
+def _note_quarantine(directory: Path, report: VerifyReport) -> None:
+    if directory.is_dir():
+        count = sum(1 for path in directory.iterdir() if path.suffix != _REPORT_SUFFIX)
+        if count:
+            report.notes.append(f"{count} damaged blobs are in {directory}, each with a report")
+
+
+_REPAIRS: Final = {
+    Area.LOG: (
+        "Log: acknowledged records can't be read. If the index is whole, rucket repair "
+        "accept-index begins a new log behind what it shows, and nothing of that is lost; else "
+        "rucket repair log says what can be kept, and a backup may hold more."
+    ),
+    Area.CHECKPOINTS: (
+        "Checkpoints: start the server; it makes new ones and puts damaged ones aside."
+    ),
+    Area.BLOBS: (
+        "Blobs: this node has no other copy; upload the objects again, or restore their files from "
+        "a backup. rucket inspect blob shows which blocks are still good."
+    ),
+    Area.SEGMENTS: (
+        "Segments: the server builds maps of moved blobs again from the segments, soon after its "
+        "start; until then those blobs can't be read. Damaged blobs are listed on their own."
+    ),
+    Area.DIRECTORY: (
+        "Directory: restore the file from a backup. Without its sealing key, access keys made by "
+        "the admin API have to be made again. keys/encryption.json can be removed: a start then "
+        "asks for no master key, and lists the configured one."
+    ),
+}
+
+
+def _say_repairs(report: VerifyReport, *, is_rebuildable: bool) -> None:
+    areas = {problem.area for problem in report.problems}
+    if Area.INDEX in areas:
+        report.repairs.append(
+            f"Index: rucket rebuild-index -d {report.data_dir} builds it again, with all there was."
+            if is_rebuildable
+            else "Index: log and checkpoints aren't enough to build it again; restore the data "
+            "directory from a backup."
+        )
+    report.repairs += [repair for area, repair in _REPAIRS.items() if area in areas]
+
+
+def check_checkpoints(
+    disk: Disk, directory: str, report: VerifyReport, progress: Progress
+) -> list[CheckpointFile]:
+    """Reads every checkpoint to its end; the whole ones, oldest first."""
+    try:
+        names = [name for name in disk.list_directory(directory) if name.endswith(SUFFIX)]
+    except FileNotFoundError:
+        names = []
+    whole: list[CheckpointFile] = []
+    for done, name in enumerate(names, start=1):
+        path = posixpath.join(directory, name)
+        try:
+            checkpoint = look_at_checkpoint(disk, path)
+            verify_checkpoint(disk, path)
+        except CorruptionError as error:
+            report.add(Area.CHECKPOINTS, name, error.detail)
+        except UnknownFormatError as error:
+            report.add(Area.CHECKPOINTS, name, str(error))
+        else:
+            whole.append(checkpoint)
+        progress("checkpoints", done, len(names))
+    report.figures["checkpoints"] = {
+        "checkpoints": len(names),
+        "newest_record": whole[-1].position if whole else 0,
+    }
+    return whole
+
+
+def can_be_rebuilt(log: LogCheck, checkpoints: list[CheckpointFile]) -> bool:
+    """Whether the index can be built again."""
+    if log.problems:
+        return False
+    extent = LogExtent(log.first_sequence_number, log.last_sequence_number)
+    return log.is_complete or any(is_reached(checkpoint, extent) for checkpoint in checkpoints)
+
+
+def check_segments(
+    packed: PackedBlobs, index: IndexCheck, report: VerifyReport, progress: Progress
+) -> None:
+    """Looks at all of them; blobs that rows name are read, block by block, by `check_blobs`."""
+    check = check_all_segments(packed, lambda done, total: progress("segments", done, total))
+    for what, detail in check.problems:
+        report.add(Area.SEGMENTS, what, detail)
+    for segment_id, blob_ids in sorted(check.lost.items()):
+        named = sum(
+            blob_id in index.references or blob_id in index.reference_rows for blob_id in blob_ids
+        )
+        if named:
+            what = f"map of segment {segment_id.hex()}"
+            report.add(Area.SEGMENTS, what, f"it doesn't say where {named} blobs are")
+    if check.unreadable_count:
+        report.notes.append(
+            f"{check.unreadable_count} records of segments can't be read; a crash may have left "
+            "them, and those that objects need are listed as problems"
+        )
+    seen = report.figures.setdefault("segments", {})  # of the devices before
+    for name, figure in (
+        ("segments", check.segment_count),
+        ("live_bytes", check.live_bytes),
+        ("dead_bytes", check.dead_bytes),
+    ):
+        seen[name] = seen.get(name, 0) + figure
+
+
+def check_blobs(blobs: Blobs, index: IndexCheck, report: VerifyReport, progress: Progress) -> None:
+    """Reads every blob that a row names, whole."""
+    named = sorted(index.references.keys() | index.reference_rows.keys())
+    size_bytes = 0
+    for done, blob_id in enumerate(named, start=1):
+        size_bytes += _check_blob(blobs, BlobId(blob_id), index, report)
+        progress("blobs", done, len(named))
+    orphans = garbage = 0
+    for blob_id in _stored_ids(blobs, report):
+        if blob_id in index.garbage:
+            garbage += 1
+        elif blob_id not in index.references and blob_id not in index.reference_rows:
+            orphans += 1
+    figures = {"blobs": len(named), "bytes": size_bytes, "garbage": garbage, "orphans": orphans}
+    report.figures["blobs"] = figures
+    if index.has_only_share:
+        report.notes.append(
+            f"the cluster has {index.cluster_node_count} nodes, and this one only its share of the "
+            "blobs: what isn't here was not looked at"
+        )
+    if orphans and index.is_whole:
+        report.notes.append(f"{orphans} blobs belong to no object; the server will remove them")
+
+
+def _check_blob(blobs: Blobs, blob_id: BlobId, index: IndexCheck, report: VerifyReport) -> int:
+    """How many of its bytes are as they were written."""
+    what = f"blob {blob_id.hex()}"
+    try:
+        with closing(blobs.open(blob_id)) as reader:
+            verify_blob(reader, 0, reader.size_bytes)
+            size_bytes = reader.size_bytes
+    except FileNotFoundError:
+        if not index.has_only_share:  # else others may have it
+            report.add(Area.BLOBS, what, "it is missing")
+        return 0
+    except DeviceUnavailableError:
+        return 0  # all of its device is lost, which has been said
+    except OperatingError as error:
+        report.add(Area.BLOBS, what, str(error))
+        return 0
+    needed = index.needed_size_bytes.get(blob_id, 0)
+    if size_bytes < needed and coding_of(blob_id) is None:
+        report.add(Area.BLOBS, what, f"it has {size_bytes} bytes, an object needs {needed}")
+    return size_bytes
+
+
+def _stored_ids(blobs: Blobs, report: VerifyReport) -> Iterator[BlobId]:
+    after: BlobId | None = None
+    try:
+        while found := blobs.list_ids(after, _IDS_PER_LIST):
+            yield from (blob_id for blob_id, _ in found)
+            after = found[-1][0]
+    except FileNotFoundError as error:
+        report.notes.append(f"a directory of blobs is missing; the server makes it again: {error}")

@@ -1,0 +1,1 @@
+"""The operations behind the admin API: buckets, nodes, devices, jobs and upgrades."""

@@ -1,0 +1,397 @@
+"""The nodes of the cluster, for the admin API: listing, adding and removing them."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from rucket.model.bind_address import parse_bind_address, parse_member_address, share_a_port
+from rucket.model.errors import (
+    InvalidArgument,
+    InvalidRequest,
+    NoSuchNode,
+    OperatingError,
+    RegionNeedsNode,
+)
+from rucket.model.records import ClusterNode, NodeState
+from rucket.ports.cluster import UNREACHABLE, MemberView, NodeWork
+from rucket.ports.index import Table
+from rucket.service.admin.node_safety import Check, check_nodes
+from rucket.service.admin.upgrades import upgrade_of
+from rucket.service.commits import committed, new_commit_id
+from rucket.service.node_versions import require_version
+from rucket.state.cluster_version import cluster_version
+from rucket.state.commands import ChangeClusterNode, PauseMoving
+from rucket.state.rows import MOVING_PAUSED, agreed_placement, cluster_nodes
+from rucket.state.rules.cluster_rules import NODE_COUNT_MIN, removal_refusal
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping
+
+    from rucket.model.bind_address import BindAddress
+    from rucket.ports.cluster import Cluster, ClusterView, RepairBacklog
+    from rucket.service.gateway import Gateway
+
+ABSENCE_VERSION: Final = 3
+"""The cluster version from which on all nodes know of nodes that are out, and of maintenance."""
+
+MAINTENANCE_S_MAX: Final = 30 * 24 * 60 * 60.0
+
+_NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?")
+_REASON_S_MAX: Final = 2.0
+_HAS_LEFT: Final = (
+    "this node has left its cluster: stop it, or add it again with an empty data_dir (rucket "
+    "cluster add-node)"
+)
+
+
+class NodeView(msgspec.Struct, frozen=True):
+    """A node, as the admin API shows one.
+
+    Attributes:
+        role: leader, follower, learner or unreachable, as the node that is asked sees it.
+        health: healthy, warning (it answers slowly or irregularly) or failed, likewise.
+        state: member, leaving or gone.
+        behind_entries: see `rucket.ports.cluster.MemberView`.
+        work: its backlog, or None if that is unknown.
+        is_counting: whether the node is still counting, so that `work` is only a lower bound.
+        is_out, maintenance_until_ms: see `rucket.model.records.ClusterNode`.
+    """
+
+    name: str
+    address: str
+    location: str
+    weight: float
+    may_vote: bool
+    state: str
+    role: str
+    health: str
+    behind_entries: int | None
+    work: NodeWork | None
+    is_out: bool = False
+    maintenance_until_ms: int = 0
+    is_counting: bool = False
+
+
+class PlacementView(msgspec.Struct, frozen=True):
+    """How copies are spread over the nodes.
+
+    Attributes:
+        agreed: the setting that all nodes follow; None while they have agreed on none.
+        differing: other settings, by the name of their node.
+    """
+
+    agreed: str | None
+    differing: dict[str, str]
+
+
+class Change(msgspec.Struct, frozen=True):
+    """The effect of adding or removing a node.
+
+    Attributes:
+        moved_share: of all stored data.
+        is_planned: whether nothing was changed.
+        is_there: whether the node answers now. A node that doesn't can't leave by itself.
+    """
+
+    name: str
+    moved_share: float
+    is_planned: bool
+    is_there: bool = True
+
+
+class Rebalance(msgspec.Struct, frozen=True):
+    """The progress of a rebalance.
+
+    Attributes:
+        nodes: the backlog of each; see `rucket.ports.cluster.RepairBacklog.work`.
+        counting: the nodes whose backlog is only a lower bound, because they are still counting.
+    """
+
+    is_paused: bool
+    nodes: dict[str, NodeWork]
+    counting: tuple[str, ...] = ()
+
+
+def cluster_of(gateway: Gateway) -> tuple[Cluster, RepairBacklog]:
+    """The way to the others.
+
+    Raises:
+        InvalidRequest: there are none.
+    """
+    if gateway.cluster is None or gateway.repair_backlog is None:
+        raise InvalidRequest("This server is the only node of its cluster.")
+    return gateway.cluster, gateway.repair_backlog
+
+
+async def see_cluster(gateway: Gateway) -> ClusterView:
+    """The cluster, as this node sees it; where it can't serve, with the reason."""
+    cluster, _ = cluster_of(gateway)
+    now_ms = gateway.clock.wall_ms()
+    known = _known(gateway)
+    with gateway.index.snapshot() as snapshot:
+        version = cluster_version(snapshot)
+    present = [node for node in known.values() if node.state is not NodeState.GONE]
+    view = await _see(gateway, cluster, known)
+    return msgspec.structs.replace(
+        view,
+        cluster_version=version,
+        upgrade=str(upgrade_of(gateway, view)),
+        out=tuple(node.name for node in present if node.is_out),
+        maintenance={
+            node.name: node.maintenance_until_ms
+            for node in present
+            if node.maintenance_until_ms > now_ms
+        },
+    )
+
+
+async def _see(gateway: Gateway, cluster: Cluster, known: Mapping[str, ClusterNode]) -> ClusterView:
+    view = await cluster.view()
+    own = known.get(view.node)
+    if own is not None and own.state is NodeState.GONE:
+        return msgspec.structs.replace(view, trouble=_HAS_LEFT)
+    try:
+        await gateway.tasks.within(_REASON_S_MAX, cluster.read_barrier())
+    except OperatingError as error:
+        trouble = str(error)
+    except TimeoutError:
+        trouble = (
+            f"no other node has answered within {_REASON_S_MAX:g} s: see the logs of all nodes"
+        )
+    else:
+        return await cluster.view()  # there may have been no leader a moment ago
+    return msgspec.structs.replace(view, is_ready=False, trouble=trouble)
+
+
+async def list_nodes(gateway: Gateway) -> list[NodeView]:
+    """All nodes, without those that are gone."""
+    cluster, repair_backlog = cluster_of(gateway)
+    view = await cluster.view()
+    work = await gateway.tasks.run_blocking(repair_backlog.work)
+    health, known = repair_backlog.health(), _known(gateway)
+    seen = {member.name for member in view.members}
+    unseen = [MemberView(name, UNREACHABLE, None) for name in _present(gateway) if name not in seen]
+    return [
+        NodeView(
+            node.name,
+            node.address,
+            node.location,
+            node.weight,
+            node.may_vote,
+            node.state.name.lower(),
+            member.role,
+            health.get(member.name, ""),
+            member.behind_entries,
+            backlog.work if backlog and backlog.is_known else None,
+            node.is_out,
+            node.maintenance_until_ms,
+            is_counting=backlog is None or backlog.is_counting,
+        )
+        for member in (*view.members, *unseen)
+        for node in [known.get(member.name) or ClusterNode(member.name, "")]
+        for backlog in [work.get(node.name)]
+    ]
+
+
+def see_placement(gateway: Gateway) -> PlacementView:
+    """The setting that the nodes have agreed on, and the nodes with another one."""
+    with gateway.index.snapshot() as snapshot:
+        placement = agreed_placement(snapshot)
+    agreed = placement.choice
+    differing = {
+        name: str(choice) for name, choice in placement.by_node.items() if choice != agreed
+    }
+    return PlacementView(None if agreed is None else str(agreed), differing)
+
+
+def _known(gateway: Gateway) -> dict[str, ClusterNode]:
+    with gateway.index.snapshot() as snapshot:
+        return {node.name: node for node in cluster_nodes(snapshot)}
+
+
+async def add_node(
+    gateway: Gateway, name: str, address: str, *, may_vote: bool, is_planned: bool
+) -> Change:
+    """Has a node belong to the cluster; it may be started before or after.
+
+    Raises:
+        InvalidArgument: name or address can't be one.
+        InvalidRequest: it belongs to the cluster already, or another one has a port of the address.
+    """
+    _, repair_backlog = cluster_of(gateway)
+    if _NAME.fullmatch(name) is None:
+        raise InvalidArgument(f"{name!r} is not a node's name; use 1 to 40 of a-z, 0-9 and -")
+    try:
+        place = parse_member_address(address)
+    except ValueError as error:
+        raise InvalidArgument(str(error)) from error
+    present = _present(gateway)
+    for node in present.values():
+        if name == node.name or node.address == str(place):
+            raise InvalidRequest(f"{node.name} at {node.address} belongs to the cluster already.")
+        if _share_a_port(place, node):
+            raise InvalidRequest(
+                f"{node.name} at {node.address} needs that port or the one above it. Choose "
+                "another port."
+            )
+    wanted = ClusterNode(name, str(place), may_vote=may_vote)
+    share = repair_backlog.moved_share([*present.values(), wanted])
+    if not is_planned:
+        command = ChangeClusterNode(
+            new_commit_id(gateway),
+            name,
+            wanted.address,
+            may_vote=may_vote,
+            state=NodeState.MEMBER,
+        )
+        committed(await gateway.commits.commit(command))
+    return Change(name, share, is_planned)
+
+
+def _share_a_port(place: BindAddress, node: ClusterNode) -> bool:
+    try:
+        return share_a_port(place, parse_bind_address(node.address))
+    except ValueError:  # it is nowhere
+        return False
+
+
+def _present(gateway: Gateway) -> dict[str, ClusterNode]:
+    return {
+        name: node for name, node in _known(gateway).items() if node.state is not NodeState.GONE
+    }
+
+
+async def remove_node(gateway: Gateway, name: str, *, is_lost: bool, is_planned: bool) -> Change:
+    """Has a node leave the cluster: it is gone once others have all its data. One that `is_lost` is
+    gone at once, and its data with it.
+
+    Raises:
+        NoSuchNode: there is none of that name.
+        RegionNeedsNode: too few nodes would be left; or a reachable node is forced out although
+            too few nodes are reachable, although it is not safe to destroy, or while another
+            removal begins.
+    """
+    cluster, repair_backlog = cluster_of(gateway)
+    present = _present(gateway)
+    if name not in present:
+        raise NoSuchNode
+    with gateway.index.snapshot() as snapshot:
+        version = cluster_version(snapshot)
+    if refusal := removal_refusal(present.values(), present[name], version):
+        raise RegionNeedsNode(refusal)  # `apply` decides; a plan is told so, too
+    left = [
+        node for node in present.values() if node.name != name and node.state is NodeState.MEMBER
+    ]
+    view = await cluster.view()
+    there = {member.name for member in view.members if member.role != UNREACHABLE}
+    away = [node.name for node in left if node.name not in there]
+    if is_lost and name in there and len(left) - len(away) < NODE_COUNT_MIN:
+        raise RegionNeedsNode(
+            f"{name} answers, so it isn't lost, and {' and '.join(away)} can't be reached: fewer "
+            f"than three nodes would be left. Start or replace these first, or remove {name} "
+            "without force."
+        )
+    if is_lost and name in there:
+        departed = _departed(gateway)
+        await _require_safe_to_destroy(gateway, name, departed)
+        if not is_planned:
+            await _claim_removal(gateway, present[name], departed)
+    share = repair_backlog.moved_share(left)
+    if not is_planned:
+        await _set_state(gateway, name, NodeState.GONE if is_lost else NodeState.LEAVING)
+    return Change(name, share, is_planned, name in there)
+
+
+def _departed(gateway: Gateway) -> dict[str, NodeState]:
+    """The nodes that are leaving or gone."""
+    nodes = _known(gateway).values()
+    return {node.name: node.state for node in nodes if node.state is not NodeState.MEMBER}
+
+
+async def _require_safe_to_destroy(
+    gateway: Gateway, name: str, departed: Mapping[str, NodeState]
+) -> None:
+    """Leaving nodes do not count, because their own forced removal may be in progress."""
+    leaving = sorted({each for each in departed if departed[each] is NodeState.LEAVING} - {name})
+    verdict = await check_nodes(gateway, [name, *leaving], Check.DESTROY)
+    if not verdict.is_safe:
+        note = f"Leaving nodes do not count: {', '.join(leaving)}. " if leaving else ""
+        raise RegionNeedsNode(
+            f"{name} is reachable, and it is not safe to destroy. {' '.join(verdict.reasons)} "
+            f"{note}To move its data to other nodes first, remove {name} without force."
+        )
+
+
+async def _claim_removal(gateway: Gateway, node: ClusterNode, departed: Collection[str]) -> None:
+    """Marks a node as leaving, and confirms that no other removal began during its check.
+
+    The Raft log orders the marks. Of two concurrent removals, the later one therefore sees the
+    earlier one, so they never both rely on the data of the other node.
+
+    Args:
+        departed: the nodes that the check did not count.
+    """
+    cluster, _ = cluster_of(gateway)
+    await _set_state(gateway, node.name, NodeState.LEAVING)
+    await cluster.read_barrier()
+    if others := sorted(_departed(gateway).keys() - {node.name, *departed}):
+        if node.state is NodeState.MEMBER:
+            await _set_state(gateway, node.name, NodeState.MEMBER)
+        raise RegionNeedsNode(
+            f"{node.name} was not removed, because the removal of {', '.join(others)} began at the "
+            "same time. Remove one node at a time."
+        )
+
+
+async def _set_state(gateway: Gateway, name: str, state: NodeState) -> None:
+    command = ChangeClusterNode(new_commit_id(gateway), name, state=state)
+    committed(await gateway.commits.commit(command))
+
+
+async def announce_maintenance(gateway: Gateway, name: str, duration_s: float) -> int:
+    """Announces maintenance of a node: while it is away, its replicas aren't made elsewhere for
+    `duration_s` from now on; 0 ends the maintenance.
+
+    Returns:
+        Until when, in Unix milliseconds; 0 after its end.
+
+    Raises:
+        InvalidArgument: it can't take so long.
+        InvalidRequest: a node doesn't know of maintenance yet.
+        NoSuchNode: there is none of that name.
+    """
+    cluster_of(gateway)
+    if not 0 <= duration_s <= MAINTENANCE_S_MAX:
+        raise InvalidArgument(f"Maintenance takes up to {MAINTENANCE_S_MAX / 86_400:g} days.")
+    if name not in _present(gateway):
+        raise NoSuchNode
+    with gateway.index.snapshot() as snapshot:
+        require_version(snapshot, ABSENCE_VERSION)
+    until_ms = gateway.clock.wall_ms() + round(duration_s * 1000) if duration_s else 0
+    command = ChangeClusterNode(new_commit_id(gateway), name, maintenance_until_ms=until_ms)
+    committed(await gateway.commits.commit(command))
+    return until_ms
+
+
+async def see_rebalance(gateway: Gateway) -> Rebalance:
+    """The progress of the present rebalance."""
+    _, repair_backlog = cluster_of(gateway)
+    with gateway.index.snapshot() as snapshot:
+        is_paused = snapshot.get(Table.META, MOVING_PAUSED) is not None
+    backlogs = await gateway.tasks.run_blocking(repair_backlog.work)
+    return Rebalance(
+        is_paused,
+        {name: backlog.work for name, backlog in backlogs.items()},
+        tuple(name for name, backlog in backlogs.items() if backlog.is_counting),
+    )
+
+
+async def pause_rebalance(gateway: Gateway, *, is_paused: bool) -> Rebalance:
+    """Pauses the rebalance, or resumes it; under-replicated objects are repaired all the same."""
+    cluster_of(gateway)
+    command = PauseMoving(new_commit_id(gateway), is_paused)
+    committed(await gateway.commits.commit(command))
+    return await see_rebalance(gateway)

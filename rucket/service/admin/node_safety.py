@@ -1,0 +1,159 @@
+"""Decides whether nodes can be stopped or destroyed, from the actual redundancy and quorum.
+
+An answer describes the moment of the check and reserves nothing. Source: Ceph's ``osd ok-to-stop``
+and ``osd safe-to-destroy``.
+"""
+
+from __future__ import annotations
+
+import enum
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from rucket.model.errors import NoSuchNode, OperatingError
+from rucket.model.records import NodeState
+from rucket.ports.cluster import UNREACHABLE
+from rucket.service.admin.redundancy_survey import AffectedObject, affected_objects, survey
+from rucket.state.rows import agreed_placement, cluster_nodes
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from rucket.ports.cluster import BlobRedundancy, ClusterView, MemberView
+    from rucket.service.gateway import Gateway
+
+EXAMPLE_COUNT_MAX: Final = 10
+_BARRIER_S_MAX: Final = 10.0
+_DEFAULT_COPY_COUNT: Final = 3
+_VOTING_ROLES: Final = ("leader", "follower")
+
+
+@enum.unique
+class Check(enum.Enum):
+    """What must remain true without the nodes. The value completes a refusal's message."""
+
+    STOP = "would be unreadable"
+    DESTROY = "would be lost, or left without a spare fragment or replica"
+    DESTROY_STRICTLY = "would have less than full redundancy"
+
+
+class Verdict(msgspec.Struct, frozen=True):
+    """The answer to a check.
+
+    Attributes:
+        reasons: why the action is unsafe. Empty if it is safe.
+        checked_blobs: how many blobs were examined. The check ends early once it has a reason.
+        objects: some of the objects at risk.
+    """
+
+    nodes: tuple[str, ...]
+    is_safe: bool
+    reasons: tuple[str, ...] = ()
+    checked_blobs: int = 0
+    objects: tuple[AffectedObject, ...] = ()
+
+
+async def check_nodes(gateway: Gateway, names: Collection[str], check: Check) -> Verdict:
+    """Checks whether the cluster can do without all of these nodes at the same time.
+
+    Raises:
+        NoSuchNode: a name has never belonged to the cluster.
+    """
+    assert gateway.cluster is not None, "only the nodes of clusters are checked"
+    names = tuple(sorted(set(names)))
+    try:
+        await gateway.tasks.within(_BARRIER_S_MAX, gateway.cluster.read_barrier())
+    except (OperatingError, TimeoutError) as error:
+        detail = str(error) or f"no response within {_BARRIER_S_MAX:g} s"
+        reason = f"This node cannot reach a quorum ({detail}). See `rucket cluster status`."
+        return Verdict(names, is_safe=False, reasons=(reason,))
+    _require_known(gateway, names)
+    if reasons := await _missing_quorum(gateway, names):
+        return Verdict(names, is_safe=False, reasons=reasons)
+    found = await survey(gateway, lambda blob: is_at_risk(blob, check), 1, excluded=names)
+    # A node may have failed during the survey.
+    reasons = await _missing_quorum(gateway, names)
+    objects = await affected_objects(gateway, found.findings[:EXAMPLE_COUNT_MAX])
+    if found.findings:
+        down = sorted({name for blob in found.findings for name in blob.unreachable} - set(names))
+        remedy = f"Start {', '.join(down)}" if down else "Name fewer nodes"
+        reason = (
+            f"At least {len(found.findings)} of the stored blobs {check.value}. {remedy} or wait "
+            "for repair, and then check again."
+        )
+        reasons += (reason,)
+    examples = tuple(objects[:EXAMPLE_COUNT_MAX])
+    return Verdict(names, not reasons, reasons, found.checked_count, examples)
+
+
+def is_at_risk(blob: BlobRedundancy, check: Check) -> bool:
+    """Whether a blob forbids the action."""
+    if not blob.is_affected:
+        return False
+    if check is Check.STOP:
+        # A blob that is already lost for certain must not block every restart.
+        is_lost = blob.present_count < blob.required_count and not blob.unreachable
+        return blob.remaining_count < blob.required_count and not is_lost
+    if check is Check.DESTROY_STRICTLY:
+        return blob.remaining_count < blob.target_count
+    # With two replicas, no node could ever be destroyed if a spare had to remain.
+    spare_count = 1 if blob.target_count - blob.required_count > 1 else 0
+    return blob.remaining_count < blob.required_count + spare_count
+
+
+def _require_known(gateway: Gateway, names: Collection[str]) -> None:
+    with gateway.index.snapshot() as snapshot:
+        known = {node.name for node in cluster_nodes(snapshot)}
+    if unknown := [name for name in names if name not in known]:
+        raise NoSuchNode(
+            f"The cluster has no node named {', '.join(map(repr, unknown))}. "
+            "`rucket cluster list-nodes` shows its nodes."
+        )
+
+
+async def _missing_quorum(gateway: Gateway, names: Collection[str]) -> tuple[str, ...]:
+    """The reason why Raft or writes of replicas would lack a quorum without the nodes, if any."""
+    assert gateway.cluster is not None, "only the nodes of clusters are checked"
+    assert gateway.repair_backlog is not None, "only the nodes of clusters are checked"
+    view = await gateway.cluster.view()
+    with gateway.index.snapshot() as snapshot:
+        choice = agreed_placement(snapshot).choice
+        states = {node.name: node.state for node in cluster_nodes(snapshot)}
+    gone = {name for name, state in states.items() if state is NodeState.GONE}
+    if reason := _missing_raft_quorum(view, names, gone):
+        return (reason,)
+    storing = {name for name, state in states.items() if state is NodeState.MEMBER}
+    copy_count = min(_DEFAULT_COPY_COUNT if choice is None else choice.copy_count, len(storing))
+    writable = storing & await gateway.tasks.run_blocking(gateway.repair_backlog.writable)
+    left_count, majority = len(writable - set(names)), copy_count // 2 + 1
+    # Stopping a node that accepts no replicas changes nothing, and is the way to repair it.
+    if left_count >= majority or writable.isdisjoint(names):
+        return ()
+    others = ", ".join(sorted(storing - writable - set(names)))
+    remedy = f"Start {others} with a working device first." if others else "Name fewer nodes."
+    reason = f"Only {left_count} of the nodes would accept replicas, and a write needs {majority}."
+    return (f"{reason} {remedy}",)
+
+
+def _missing_raft_quorum(view: ClusterView, names: Collection[str], gone: Collection[str]) -> str:
+    voters = [member for member in view.members if member.is_voter]
+    others = [member for member in voters if member.name not in names]
+    # A voter that has lost its Raft log is reachable as a learner, and cannot vote.
+    voting = [each for each in others if each.role in _VOTING_ROLES and each.name not in gone]
+    majority = len(voters) // 2 + 1
+    if len(voting) >= majority:
+        return ""
+    remedies = [_remedy_for(each, gone) for each in others if each not in voting]
+    return (
+        f"Only {len(voting)} of {len(voters)} voters would remain, and a quorum needs {majority}. "
+        f"{' '.join(remedies) or 'Name fewer nodes.'}"
+    )
+
+
+def _remedy_for(voter: MemberView, gone: Collection[str]) -> str:
+    if voter.name in gone:
+        return f"Wait until another node votes in place of {voter.name}."
+    if voter.role == UNREACHABLE:
+        return f"Start {voter.name} first."
+    return f"Wait until {voter.name} can vote again."

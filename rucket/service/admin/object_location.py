@@ -1,0 +1,62 @@
+"""The location of an object: the nodes that have its bytes, for the admin API."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from rucket.model.errors import NoSuchBucket, NoSuchKey, NoSuchVersion
+from rucket.model.names import BlobId
+from rucket.model.version_ids import parse_version_id
+from rucket.service.admin.cluster_administration import cluster_of
+from rucket.state.object_versions import find_version
+from rucket.state.rows import find_bucket
+
+if TYPE_CHECKING:
+    from rucket.ports.cluster import LocatedBlob
+    from rucket.service.gateway import Gateway
+
+LOCATED_MAX: Final = 100
+"""Of a larger number of blobs, the first ones are looked for: each node is asked for each."""
+
+
+class Location(msgspec.Struct, frozen=True):
+    """The location of an object's bytes.
+
+    Attributes:
+        is_inline: whether they are with the metadata, on all nodes.
+        blobs: where these are, of `LOCATED_MAX` at most.
+    """
+
+    bucket: str
+    key: str
+    size_bytes: int
+    is_inline: bool
+    blob_count: int
+    blobs: list[LocatedBlob]
+
+
+async def locate_object(
+    gateway: Gateway, bucket_name: str, key: str, version_id: str | None
+) -> Location:
+    """The location of a version of an object; None for `version_id` is the newest.
+
+    Raises:
+        InvalidRequest: this server is the only node.
+        NoSuchBucket, NoSuchKey, NoSuchVersion: there is none.
+        InvalidArgument: `version_id` can't be one.
+    """
+    _, repair_backlog = cluster_of(gateway)
+    wanted = None if version_id is None else parse_version_id(version_id)
+    with gateway.index.snapshot() as snapshot:
+        bucket = find_bucket(snapshot, bucket_name)
+        if bucket is None:
+            raise NoSuchBucket(BucketName=bucket_name)
+        found = find_version(snapshot, bucket.bucket_id, key, wanted)
+    if found is None or (wanted is None and found[0].is_delete_marker):
+        raise NoSuchKey(Key=key) if wanted is None else NoSuchVersion(Key=key)
+    metadata, content = found
+    blob_ids = list(dict.fromkeys(BlobId(extent.blob_id) for extent in content.extents))
+    blobs = await gateway.tasks.run_blocking(repair_backlog.locate, blob_ids[:LOCATED_MAX])
+    return Location(bucket_name, key, metadata.size_bytes, not blob_ids, len(blob_ids), blobs)

@@ -1,0 +1,1 @@
+"""Accounts, IAM users and access keys."""

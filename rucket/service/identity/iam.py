@@ -1,0 +1,344 @@
+"""Users below an account: the root makes them, and their policies give them permissions.
+
+They are users like others, with names that no root can have: ``123456789012/name``. Their buckets
+and objects belong to the account. Source: IAM API Reference; IAM User Guide, "IAM and AWS STS
+quotas".
+"""
+
+from __future__ import annotations
+
+import base64
+import re
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import msgspec
+
+from rucket.model.errors import (
+    ConcurrentModification,
+    DeleteConflict,
+    EntityAlreadyExists,
+    LimitExceeded,
+    MalformedPolicy,
+    MalformedPolicyDocument,
+    NoSuchAccessKey,
+    NoSuchEntity,
+    NoSuchUser,
+    UserAlreadyExists,
+    ValidationError,
+)
+from rucket.model.records import AccessKey, IamUser, User
+from rucket.ports.index import Table
+from rucket.service.authorization.identity_policy import read_identity_policy
+from rucket.service.authorization.managed_policies import MANAGED_POLICIES
+from rucket.service.commits import committed, new_commit_id
+from rucket.service.identity.user_administration import (
+    NewAccessKey,
+    commit_access_key,
+    commit_user_change,
+    new_access_key,
+)
+from rucket.state.commands import DeleteAccessKey, DeleteUser, PutUser
+from rucket.state.rows import (
+    ACCESS_KEY,
+    USER,
+    access_key_attribute,
+    find_access_key,
+    find_user,
+    find_user_name,
+    prefix_end,
+)
+from rucket.state.users.user_facts import INACTIVE_KEY, INLINE_POLICY, POLICIES_SIZE_BYTES_MAX
+from rucket.state.users.user_rules import name_below
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection
+
+    from rucket.model.entities import EntityKey
+    from rucket.ports.index import Snapshot
+    from rucket.service.authorization.requester import Requester
+    from rucket.service.gateway import Gateway
+
+ACCESS_KEYS_MAX: Final = 2
+
+_ATTEMPTS_MAX: Final = 10
+_USERS_PER_SLICE: Final = 500
+_USER_ID_RANDOM_BYTES: Final = 10
+_NAME: Final = re.compile(r"[A-Za-z0-9_+=,.@-]{1,64}")
+_POLICY_NAME: Final = re.compile(r"[A-Za-z0-9_+=,.@-]{1,128}")
+_PATH: Final = re.compile(r"/|/[!-~]{1,510}/")
+
+
+class UserPage(NamedTuple):
+    """Some users, by name.
+
+    Attributes:
+        next_after: where the next page goes on; None on the last one.
+    """
+
+    users: list[User]
+    next_after: str | None
+
+
+def find_below(gateway: Gateway, account_id: str, name: str) -> User | None:
+    """The user of this name below an account."""
+    return gateway.index.read(lambda snapshot: find_user(snapshot, name_below(account_id, name)))
+
+
+async def list_below(
+    gateway: Gateway, account_id: str, *, path_prefix: str, after: str, limit: int
+) -> UserPage:
+    """The first `limit` users below an account whose paths begin so, after `after`."""
+    prefix = f"{account_id}/".encode()
+    start = prefix + after.encode() + b"\0" if after else prefix
+    found: list[User] = []
+    while True:
+        with gateway.index.snapshot() as snapshot:
+            rows = snapshot.scan(Table.USERS, start, prefix_end(prefix), _USERS_PER_SLICE)
+        users = [USER.decode(value) for _, value in rows]
+        found += [user for user in users if user.iam and user.iam.path.startswith(path_prefix)]
+        if len(found) > limit:
+            return UserPage(found[:limit], found[limit - 1].name.partition("/")[2])
+        if len(rows) < _USERS_PER_SLICE:
+            return UserPage(found, None)
+        start = rows[-1][0] + b"\0"
+        await gateway.tasks.sleep(0)
+
+
+async def create_below(gateway: Gateway, requester: Requester, name: str, path: str) -> User:
+    """Makes a user below the requester's account, who may do nothing yet.
+
+    Raises:
+        ValidationError: the name isn't allowed.
+        EntityAlreadyExists: a user has that name.
+    """
+    _check("UserName", name, _NAME)
+    _check("Path", path, _PATH)
+    if gateway.index.read(lambda snapshot: _is_root(gateway, snapshot, requester, name)):
+        raise EntityAlreadyExists(f"The root of the account is called {name}.")
+    user = User(
+        name=name_below(requester.account_id, name),
+        canonical_id=_new_user_id(gateway),
+        display_name=name,
+        iam=IamUser(requester.canonical_id, name, path),
+    )
+    try:
+        committed(
+            await gateway.commits.commit(PutUser(new_commit_id(gateway), user, must_be_new=True))
+        )
+    except UserAlreadyExists as error:
+        raise EntityAlreadyExists(f"User with name {name} already exists.") from error
+    return gateway.index.read(lambda snapshot: find_user(snapshot, user.name)) or user
+
+
+async def delete_below(gateway: Gateway, user: User) -> None:
+    """Removes a user without access keys and policies.
+
+    Raises:
+        DeleteConflict: there are access keys or policies.
+        NoSuchEntity: the user is gone.
+    """
+    has_policies = user.iam is not None and (user.iam.policies or user.iam.managed_policies)
+    if has_policies or access_keys_of(gateway, user):
+        raise DeleteConflict
+    try:
+        committed(await gateway.commits.commit(DeleteUser(new_commit_id(gateway), user.name)))
+    except NoSuchUser as error:
+        raise NoSuchEntity from error
+
+
+async def move_below(gateway: Gateway, user: User, path: str) -> None:
+    """Gives a user another path."""
+    _check("NewPath", path, _PATH)
+    await _change(gateway, user, lambda iam: msgspec.structs.replace(iam, path=path))
+
+
+# --- policies
+async def put_policy(gateway: Gateway, user: User, name: str, document: bytes) -> None:
+    """Gives a user a policy, or another one of this name. It counts with the next request.
+
+    Raises:
+        MalformedPolicyDocument: it is none.
+        LimitExceeded: all of them are too long.
+    """
+    _check("PolicyName", name, _POLICY_NAME)
+    try:
+        read_identity_policy(document)
+    except MalformedPolicy as error:
+        raise MalformedPolicyDocument(error.message) from error
+
+    def with_policy(iam: IamUser) -> IamUser:
+        policies = {**iam.policies, name: document}
+        # Policies that regions have merged may exceed the limit, and must remain reducible.
+        size_max = max(POLICIES_SIZE_BYTES_MAX, sum(map(len, iam.policies.values())))
+        if sum(map(len, policies.values())) > size_max:
+            raise LimitExceeded(
+                f"The policies of a user have at most {POLICIES_SIZE_BYTES_MAX} bytes together."
+            )
+        return msgspec.structs.replace(iam, policies=policies)
+
+    await _change(gateway, user, with_policy, [INLINE_POLICY.key(user.canonical_id, name)])
+
+
+async def delete_policy(gateway: Gateway, user: User, name: str) -> None:
+    """Takes a policy away.
+
+    Raises:
+        NoSuchEntity: the user has none of this name.
+    """
+
+    def without_policy(iam: IamUser) -> IamUser:
+        if name not in iam.policies:
+            raise NoSuchEntity(f"The user policy with name {name} cannot be found.")
+        policies = {kept: document for kept, document in iam.policies.items() if kept != name}
+        return msgspec.structs.replace(iam, policies=policies)
+
+    await _change(gateway, user, without_policy)
+
+
+async def attach_policy(gateway: Gateway, user: User, arn: str) -> None:
+    """Gives a user one of the managed policies, which all accounts have.
+
+    Raises:
+        NoSuchEntity: there is none with this ARN.
+    """
+    if arn not in MANAGED_POLICIES:
+        raise NoSuchEntity(f"Policy {arn} does not exist or is not attachable.")
+
+    def with_policy(iam: IamUser) -> IamUser:
+        managed = tuple(dict.fromkeys((*iam.managed_policies, arn)))
+        return msgspec.structs.replace(iam, managed_policies=managed)
+
+    await _change(gateway, user, with_policy)
+
+
+async def detach_policy(gateway: Gateway, user: User, arn: str) -> None:
+    """Takes it away.
+
+    Raises:
+        NoSuchEntity: the user hasn't got it.
+    """
+
+    def without_policy(iam: IamUser) -> IamUser:
+        if arn not in iam.managed_policies:
+            raise NoSuchEntity(f"Policy {arn} was not found.")
+        managed = tuple(kept for kept in iam.managed_policies if kept != arn)
+        return msgspec.structs.replace(iam, managed_policies=managed)
+
+    await _change(gateway, user, without_policy)
+
+
+# --- access keys
+def access_keys_of(gateway: Gateway, user: User) -> list[AccessKey]:
+    """The access keys of a user, by id."""
+    prefix = access_key_attribute(user.name)
+    with gateway.index.snapshot() as snapshot:
+        rows = snapshot.scan(
+            Table.USER_ATTRIBUTES, prefix, prefix_end(prefix), ACCESS_KEYS_MAX * _ATTEMPTS_MAX
+        )
+        found = [snapshot.get(Table.ACCESS_KEYS, row_key[len(prefix) :]) for row_key, _ in rows]
+    return [ACCESS_KEY.decode(value) for value in found if value is not None]
+
+
+async def add_access_key(gateway: Gateway, user: User) -> NewAccessKey:
+    """Gives a user another access key.
+
+    Raises:
+        LimitExceeded: two are enough to change from one to the other.
+    """
+    if len(access_keys_of(gateway, user)) >= ACCESS_KEYS_MAX:
+        raise LimitExceeded(f"Cannot exceed quota for AccessKeysPerUser: {ACCESS_KEYS_MAX}")
+    access_key = new_access_key(gateway)
+    try:
+        await commit_access_key(gateway, user.name, access_key)
+    except NoSuchUser as error:
+        raise NoSuchEntity from error
+    return access_key
+
+
+async def switch_access_key(
+    gateway: Gateway, user: User, access_key_id: str, *, is_active: bool
+) -> None:
+    """Activates or deactivates an access key.
+
+    Raises:
+        NoSuchEntity: the user hasn't got it.
+    """
+    _check_has_key(gateway, user, access_key_id)
+
+    def switched(iam: IamUser) -> IamUser:
+        others = tuple(kept for kept in iam.inactive_access_key_ids if kept != access_key_id)
+        inactive = others if is_active else (*others, access_key_id)
+        return msgspec.structs.replace(iam, inactive_access_key_ids=inactive)
+
+    restated = [] if is_active else [INACTIVE_KEY.key(user.canonical_id, access_key_id)]
+    await _change(gateway, user, switched, restated)
+
+
+async def remove_access_key(gateway: Gateway, user: User, access_key_id: str) -> None:
+    """Takes an access key away.
+
+    Raises:
+        NoSuchEntity: the user hasn't got it.
+    """
+    _check_has_key(gateway, user, access_key_id)
+    command = DeleteAccessKey(new_commit_id(gateway), user.name, access_key_id)
+    committed(await gateway.commits.commit(command))
+    if user.iam is not None and access_key_id in user.iam.inactive_access_key_ids:
+
+        def without_key(iam: IamUser) -> IamUser:
+            kept = tuple(each for each in iam.inactive_access_key_ids if each != access_key_id)
+            return msgspec.structs.replace(iam, inactive_access_key_ids=kept)
+
+        await _change(gateway, user, without_key)
+
+
+def _check_has_key(gateway: Gateway, user: User, access_key_id: str) -> None:
+    found = gateway.index.read(lambda snapshot: find_access_key(snapshot, access_key_id))
+    if found is None or found.user_name != user.name:
+        raise NoSuchEntity(f"The Access Key with id {access_key_id} cannot be found.")
+
+
+# --- shared by users, keys and policies
+async def _change(
+    gateway: Gateway,
+    user: User,
+    edit: Callable[[IamUser], IamUser],
+    restated: Collection[EntityKey] = (),
+) -> None:
+    """Changes the present state of a user, also while others change it.
+
+    Args:
+        restated: see `commit_user_change`.
+
+    Raises:
+        NoSuchEntity: the user is gone.
+        ConcurrentModification: others change the same all the time.
+    """
+    for _ in range(_ATTEMPTS_MAX):
+        found = gateway.index.read(lambda snapshot: find_user(snapshot, user.name))
+        if found is None or found.iam is None:
+            raise NoSuchEntity
+        changed = msgspec.structs.replace(found, iam=edit(found.iam))
+        try:
+            if await commit_user_change(gateway, found, changed, restated):
+                return
+        except (NoSuchUser, NoSuchAccessKey) as error:
+            raise NoSuchEntity from error
+    raise ConcurrentModification
+
+
+def _is_root(gateway: Gateway, snapshot: Snapshot, requester: Requester, name: str) -> bool:
+    """Whether the account's root is called so: policies would mean both."""
+    canonical_id = requester.canonical_id
+    names = [user.name for user in gateway.settings.users if user.canonical_id == canonical_id]
+    names.append(find_user_name(snapshot, "canonical_id", canonical_id) or "")
+    return name.lower() in [each.lower() for each in names]
+
+
+def _new_user_id(gateway: Gateway) -> str:
+    return "AIDA" + base64.b32encode(gateway.random.token_bytes(_USER_ID_RANDOM_BYTES)).decode()
+
+
+def _check(parameter: str, text: str, pattern: re.Pattern[str]) -> None:
+    if pattern.fullmatch(text) is None:
+        raise ValidationError(f"{parameter} has to match {pattern.pattern}")

@@ -1,0 +1,394 @@
+"""Making, changing and removing users and access keys, for the admin API.
+
+Users of the configuration show here but are changed there. Names, canonical ids, e-mail addresses
+and access key ids are unique among users of both kinds: `apply` ensures that in the index, this
+module between index and configuration.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import re
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from rucket.model.errors import (
+    ConditionalRequestConflict,
+    InvalidArgument,
+    NoSuchUser,
+    S3Error,
+    UserAlreadyExists,
+    UserFromConfig,
+    UserOwnsBuckets,
+)
+from rucket.model.records import AccessKey, User
+from rucket.ports.index import Table
+from rucket.service.commits import committed, committed_or_conflicted, new_commit_id
+from rucket.service.identity.sealed_secrets import sealer_of
+from rucket.service.identity.users import derived_account_id, new_account_id
+from rucket.service.node_versions import require_version
+from rucket.state.commands import DeleteAccessKey, DeleteUser, PutAccessKey, PutEntities, PutUser
+from rucket.state.entities import has_entities
+from rucket.state.outcomes import Committed
+from rucket.state.rows import (
+    USER,
+    access_key_attribute,
+    find_access_key,
+    find_user,
+    owner_prefix,
+    prefix_end,
+)
+from rucket.state.users.user_facts import DISABLED, writes_between
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from rucket.model.entities import EntityKey
+    from rucket.ports.index import Snapshot
+    from rucket.service.gateway import ConfiguredUser, Gateway
+
+USERS_PER_SLICE = 500
+BUCKETS_NAMED_MAX = 10
+KNOWS_DISABLED_USERS = 3
+"""The cluster version from which on users can be disabled."""
+ACCESS_KEYS_SHOWN_MAX = 100
+
+_ACCESS_KEY_PREFIX = "RKIA"
+_ACCESS_KEY_RANDOM_BYTES = 10
+_SECRET_RANDOM_BYTES = 30
+_CANONICAL_ID_RANDOM_BYTES = 32
+
+_TEXTS = {
+    "name": re.compile(r"[A-Za-z0-9_+=,.@-]{1,64}"),
+    "canonical_id": re.compile(r"[A-Za-z0-9_+=,.@:-]{1,128}"),
+    "display_name": re.compile(r"[^\x00-\x1f\x7f\ud800-\udfff]{1,256}"),
+    "email": re.compile(
+        r"[^@\s\x00-\x1f\x7f\ud800-\udfff]{1,64}@[^@\s\x00-\x1f\x7f\ud800-\udfff]{1,255}"
+    ),
+    "access_key_id": re.compile(r"[A-Za-z0-9_.-]{3,128}"),
+    "secret_access_key": re.compile(r"[!-~][ -~]{6,126}[!-~]"),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class UserView:
+    """A user, as the admin API shows one."""
+
+    name: str
+    canonical_id: str
+    account_id: str
+    display_name: str
+    email: str
+    is_configured: bool
+    access_key_ids: tuple[str, ...]
+    is_disabled: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class NewAccessKey:
+    """An access key with its secret: shown once, when it is made."""
+
+    access_key_id: str
+    secret_access_key: str = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class UserRequest:
+    """The fields of a new user; empty ones are chosen here."""
+
+    name: str
+    canonical_id: str = ""
+    display_name: str = ""
+    email: str = ""
+
+
+async def list_users(gateway: Gateway) -> list[UserView]:
+    """All users: the configuration's in its order, then the others by name."""
+    views = [_configured_view(user) for user in gateway.settings.users]
+    configured_names = {view.name for view in views}
+    start = b""
+    while True:
+        with gateway.index.snapshot() as snapshot:
+            rows = snapshot.scan(Table.USERS, start, None, USERS_PER_SLICE)
+            users = [USER.decode(value) for _, value in rows]
+            found = [_view(snapshot, user) for user in users if user.iam is None]
+        views += [view for view in found if view.name not in configured_names]
+        if len(rows) < USERS_PER_SLICE:
+            return views
+        start = rows[-1][0] + b"\0"
+        await gateway.tasks.sleep(0)
+
+
+def get_user(gateway: Gateway, name: str) -> UserView:
+    """One user.
+
+    Raises:
+        NoSuchUser: there is none of that name.
+    """
+    configured = _configured_user(gateway, name)
+    if configured is not None:
+        return _configured_view(configured)
+    with gateway.index.snapshot() as snapshot:
+        return _view(snapshot, _existing_user(snapshot, name))
+
+
+async def create_user(
+    gateway: Gateway, request: UserRequest, access_key: NewAccessKey | None
+) -> UserView:
+    """Makes a user and, if wanted, a first access key.
+
+    These are two commands; should the second one be refused, the first is taken back.
+
+    Raises:
+        InvalidArgument: a text isn't acceptable.
+        UserAlreadyExists: another user has one of them.
+    """
+    canonical_id = request.canonical_id or _new_canonical_id(gateway, request.name)
+    user = User(
+        name=request.name,
+        canonical_id=canonical_id,
+        display_name=request.display_name or request.name,
+        email=request.email,
+        account_id=gateway.index.read(lambda snapshot: new_account_id(snapshot, canonical_id)),
+    )
+    _check_user(gateway, user)
+    if access_key is not None:
+        _check_access_key(gateway, access_key)
+    committed(await gateway.commits.commit(PutUser(new_commit_id(gateway), user, must_be_new=True)))
+    if access_key is not None:
+        try:
+            await commit_access_key(gateway, user.name, access_key)
+        except S3Error:
+            await gateway.commits.commit(DeleteUser(new_commit_id(gateway), user.name))
+            raise
+    return get_user(gateway, user.name)
+
+
+def _new_canonical_id(gateway: Gateway, name: str) -> str:
+    """A new canonical id. Where regions replicate, it follows from the name: a user that two of
+    them make at the same time is one user.
+    """
+    if gateway.settings.other_regions:
+        return hashlib.sha256(f"rucket user:{name}".encode()).hexdigest()
+    return gateway.random.token_bytes(_CANONICAL_ID_RANDOM_BYTES).hex()
+
+
+async def update_user(
+    gateway: Gateway,
+    name: str,
+    display_name: str | None,
+    email: str | None,
+    *,
+    is_disabled: bool | None = None,
+) -> UserView:
+    """Changes what isn't None.
+
+    Raises:
+        InvalidArgument, NoSuchUser, UserFromConfig, UserAlreadyExists: why not.
+        InvalidRequest: nodes of the cluster don't know disabled users yet.
+    """
+    _refuse_configured(gateway, name)
+    with gateway.index.snapshot() as snapshot:
+        user = _existing_user(snapshot, name)
+        if is_disabled is not None:
+            require_version(snapshot, KNOWS_DISABLED_USERS)
+    changed = msgspec.structs.replace(
+        user,
+        display_name=user.display_name if display_name is None else display_name,
+        email=user.email if email is None else email,
+        is_disabled=user.is_disabled if is_disabled is None else is_disabled,
+    )
+    _check_user(gateway, changed)
+    restated = [DISABLED.key(user.canonical_id)] if is_disabled else []
+    if not await commit_user_change(gateway, user, changed, restated):
+        raise ConditionalRequestConflict(f"Another request has changed user {name}. Try again.")
+    return get_user(gateway, name)
+
+
+async def commit_user_change(
+    gateway: Gateway, before: User, after: User, restated: Collection[EntityKey] = ()
+) -> bool:
+    """Commits the facts in which two records differ, or the whole record before cluster version 4.
+
+    Args:
+        restated: facts that the request sets explicitly and that can restrict the user. They are
+            written even if they are unchanged.
+
+    Returns:
+        False if the user has changed since `before` was read, and nothing was committed.
+
+    Raises:
+        S3Error: the change was rejected, for example with NoSuchUser.
+    """
+    command: PutUser | PutEntities
+    if not gateway.index.read(has_entities):
+        command = PutUser(new_commit_id(gateway), after)
+    elif writes := writes_between(before, after, restated):
+        command = PutEntities(new_commit_id(gateway), writes)
+    else:
+        return True
+    return isinstance(committed_or_conflicted(await gateway.commits.commit(command)), Committed)
+
+
+async def delete_user(gateway: Gateway, name: str) -> None:
+    """Removes a user and all access keys, and the users below the account.
+
+    Raises:
+        NoSuchUser, UserFromConfig, UserOwnsBuckets: why not.
+    """
+    _refuse_configured(gateway, name)
+    with gateway.index.snapshot() as snapshot:
+        user = _existing_user(snapshot, name)
+        account_id = _view(snapshot, user).account_id
+        owned = owner_prefix(user.canonical_id)
+        rows = snapshot.scan(
+            Table.BUCKETS_BY_OWNER, owned, prefix_end(owned), BUCKETS_NAMED_MAX + 1
+        )
+    if rows:
+        names = [row_key[len(owned) :].decode() for row_key, _ in rows[:BUCKETS_NAMED_MAX]]
+        more = " and more" if len(rows) > BUCKETS_NAMED_MAX else ""
+        raise UserOwnsBuckets(
+            f"{name} owns the buckets {', '.join(names)}{more}: delete them, or hand them over "
+            "(rucket admin bucket give)."
+        )
+    committed(await gateway.commits.commit(DeleteUser(new_commit_id(gateway), name)))
+    # Users below the account, which gets no new ones any more.
+    below = f"{account_id}/".encode()
+    while names := gateway.index.read(lambda snapshot: _some_names(snapshot, below)):
+        for each in names:
+            await gateway.commits.commit(DeleteUser(new_commit_id(gateway), each))
+
+
+def _some_names(snapshot: Snapshot, prefix: bytes) -> list[str]:
+    rows = snapshot.scan(Table.USERS, prefix, prefix_end(prefix), USERS_PER_SLICE)
+    return [row_key.decode() for row_key, _ in rows]
+
+
+async def create_access_key(gateway: Gateway, name: str, access_key: NewAccessKey) -> None:
+    """Gives a user another access key.
+
+    Raises:
+        InvalidArgument, NoSuchUser, UserFromConfig, UserAlreadyExists: why not.
+    """
+    _refuse_configured(gateway, name)
+    _check_access_key(gateway, access_key)
+    await commit_access_key(gateway, name, access_key)
+
+
+async def delete_access_key(gateway: Gateway, name: str, access_key_id: str) -> None:
+    """Takes an access key away.
+
+    Raises:
+        NoSuchUser, NoSuchAccessKey, UserFromConfig: why not.
+    """
+    _refuse_configured(gateway, name)
+    with gateway.index.snapshot() as snapshot:
+        _existing_user(snapshot, name)
+    committed(
+        await gateway.commits.commit(DeleteAccessKey(new_commit_id(gateway), name, access_key_id))
+    )
+
+
+def new_access_key(
+    gateway: Gateway, access_key_id: str = "", secret_access_key: str = ""
+) -> NewAccessKey:
+    """An access key with the caller's values; the others are random."""
+    identifier = gateway.random.token_bytes(_ACCESS_KEY_RANDOM_BYTES)
+    secret = gateway.random.token_bytes(_SECRET_RANDOM_BYTES)
+    return NewAccessKey(
+        access_key_id or _ACCESS_KEY_PREFIX + base64.b32encode(identifier).decode(),
+        # Without +, / and -: shells, URLs and command lines take it as it is.
+        secret_access_key or base64.b64encode(secret, b"._").decode(),
+    )
+
+
+async def commit_access_key(gateway: Gateway, name: str, access_key: NewAccessKey) -> None:
+    """Gives it to a user, its secret sealed.
+
+    Raises:
+        NoSuchUser, UserAlreadyExists: why not.
+    """
+    sealed = sealer_of(gateway.settings.sealing_key).seal(
+        access_key.secret_access_key, access_key.access_key_id, name, gateway.random
+    )
+    row = AccessKey(access_key.access_key_id, name, sealed)
+    committed(await gateway.commits.commit(PutAccessKey(new_commit_id(gateway), row)))
+
+
+def _check_user(gateway: Gateway, user: User) -> None:
+    for attribute in ("name", "canonical_id", "display_name", "email"):
+        text: str = getattr(user, attribute)
+        if text or attribute != "email":
+            _check_text(attribute, text)
+    for configured in gateway.settings.users:
+        taken = {
+            "name": configured.name == user.name,
+            "canonical_id": configured.canonical_id == user.canonical_id,
+            "email": bool(user.email) and configured.email.lower() == user.email.lower(),
+        }
+        for attribute, is_taken in taken.items():
+            if is_taken:
+                raise UserAlreadyExists(f"A user of the configuration has this {attribute}.")
+
+
+def _check_access_key(gateway: Gateway, access_key: NewAccessKey) -> None:
+    _check_text("access_key_id", access_key.access_key_id)
+    _check_text("secret_access_key", access_key.secret_access_key)
+    with gateway.index.snapshot() as snapshot:
+        is_taken = find_access_key(snapshot, access_key.access_key_id) is not None
+    if is_taken or any(
+        configured.access_key_id == access_key.access_key_id
+        for configured in gateway.settings.users
+    ):
+        raise UserAlreadyExists("The access key id belongs to another user.")
+
+
+def _check_text(name: str, text: str) -> None:
+    if _TEXTS[name].fullmatch(text) is None:
+        raise InvalidArgument(f"{name} has to match {_TEXTS[name].pattern}", ArgumentName=name)
+
+
+def _configured_user(gateway: Gateway, name: str) -> ConfiguredUser | None:
+    return next((user for user in gateway.settings.users if user.name == name), None)
+
+
+def _refuse_configured(gateway: Gateway, name: str) -> None:
+    if _configured_user(gateway, name) is not None:
+        raise UserFromConfig
+
+
+def _existing_user(snapshot: Snapshot, name: str) -> User:
+    user = find_user(snapshot, name)
+    if user is None:
+        raise NoSuchUser
+    return user
+
+
+def _configured_view(user: ConfiguredUser) -> UserView:
+    return UserView(
+        name=user.name,
+        canonical_id=user.canonical_id,
+        account_id=derived_account_id(user.canonical_id),
+        display_name=user.display_name,
+        email=user.email,
+        is_configured=True,
+        access_key_ids=(user.access_key_id,),
+    )
+
+
+def _view(snapshot: Snapshot, user: User) -> UserView:
+    prefix = access_key_attribute(user.name)
+    rows = snapshot.scan(Table.USER_ATTRIBUTES, prefix, prefix_end(prefix), ACCESS_KEYS_SHOWN_MAX)
+    return UserView(
+        name=user.name,
+        canonical_id=user.canonical_id,
+        account_id=user.account_id or derived_account_id(user.canonical_id),
+        display_name=user.display_name,
+        email=user.email,
+        is_configured=False,
+        access_key_ids=tuple(row_key[len(prefix) :].decode() for row_key, _ in rows),
+        is_disabled=user.is_disabled,
+    )

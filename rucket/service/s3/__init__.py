@@ -1,0 +1,1 @@
+"""S3 semantics for buckets, objects, versions, listings and multipart uploads."""

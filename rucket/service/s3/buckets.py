@@ -1,0 +1,345 @@
+"""Buckets: make, remove, configure, find and list them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from rucket.model.configurations import (
+    ACL,
+    OBJECT_LOCK,
+    OWNERSHIP,
+    TAGGING,
+    encode_configuration,
+)
+from rucket.model.errors import (
+    AccessDenied,
+    BucketAlreadyOwnedByYou,
+    IllegalLocationConstraintException,
+    InvalidBucketOwnerAWSAccountID,
+    NoSuchBucket,
+)
+from rucket.model.names import BUCKET_ARN_PREFIX, check_bucket_name
+from rucket.ports.index import Table
+from rucket.service.authorization.access_control_list import stored_acl
+from rucket.service.authorization.decision import (
+    NOTHING_KNOWN,
+    authorize,
+    authorize_account,
+    object_ownership,
+)
+from rucket.service.authorization.identity_policy import LIST_BUCKETS
+from rucket.service.commits import committed, new_commit_id
+from rucket.service.identity.users import ACCOUNT_ID_LENGTH, account_id_of, is_user
+from rucket.service.s3.new_objects import NO_ACL, configurations_of_new_bucket
+from rucket.state.commands import (
+    CreateBucket,
+    DeleteBucket,
+    PutBucketConfiguration,
+    PutBucketVersioning,
+)
+from rucket.state.object_versions import VERSIONING_ENABLED
+from rucket.state.rows import BUCKET, find_bucket, owner_prefix, prefix_end
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+    from rucket.model.configurations import Tagging
+    from rucket.model.records import BucketInfo
+    from rucket.ports.index import Snapshot
+    from rucket.service.authorization.decision import Access
+    from rucket.service.authorization.policy_conditions import Known
+    from rucket.service.authorization.requester import Requester
+    from rucket.service.gateway import Gateway, ServiceSettings
+    from rucket.service.s3.new_objects import RequestedAcl
+
+BUCKETS_PER_SLICE = 500
+_DEFAULT_REGION = "us-east-1"
+
+
+@dataclass(frozen=True, slots=True)
+class BucketPage:
+    """Some of a requester's buckets, by name.
+
+    Attributes:
+        next_after: where the next page goes on; None on the last one.
+    """
+
+    buckets: list[BucketInfo]
+    next_after: str | None
+
+
+def existing_bucket(snapshot: Snapshot, name: str) -> BucketInfo:
+    """The bucket called `name`.
+
+    Raises:
+        NoSuchBucket: there is none, which every client may know.
+    """
+    bucket = find_bucket(snapshot, name)
+    if bucket is None:
+        raise NoSuchBucket(BucketName=name)
+    return bucket
+
+
+def check_expected_owner(
+    settings: ServiceSettings, snapshot: Snapshot, bucket: BucketInfo, expected: str | None
+) -> None:
+    """Returns if a bucket has the owner that a client expects, named by account or canonical id;
+    None: the client names none.
+
+    Raises:
+        InvalidBucketOwnerAWSAccountID: no user has that name.
+        AccessDenied: another user owns it.
+    """
+    if expected in (None, bucket.owner_id):
+        return
+    assert expected is not None
+    is_account_id = len(expected) == ACCOUNT_ID_LENGTH and expected.isascii() and expected.isdigit()
+    if not is_account_id and not is_user(settings, snapshot, expected):
+        raise InvalidBucketOwnerAWSAccountID(
+            "The value of the expected bucket owner parameter must be an AWS Account ID... "
+            f"[{expected}]"
+        )
+    if expected != account_id_of(settings, snapshot, bucket.owner_id):
+        raise AccessDenied
+
+
+def authorized_bucket(snapshot: Snapshot, access: Access, name: str) -> BucketInfo:
+    """The bucket called `name`, if `access` to it is allowed.
+
+    Raises:
+        NoSuchBucket: there is none.
+        AccessDenied: they may not.
+    """
+    bucket = existing_bucket(snapshot, name)
+    authorize(access, bucket)
+    return bucket
+
+
+def head_bucket(gateway: Gateway, access: Access, name: str) -> BucketInfo:
+    """The same, from a snapshot of its own."""
+    return gateway.index.read(lambda snapshot: authorized_bucket(snapshot, access, name))
+
+
+async def create_bucket(
+    gateway: Gateway,
+    requester: Requester,
+    name: str,
+    location_constraint: str,
+    acl: RequestedAcl = NO_ACL,
+    *,
+    object_ownership: str = "",
+    is_locked: bool = False,
+    tagging: Tagging | None = None,
+    known: Known = NOTHING_KNOWN,
+) -> None:
+    """Makes a bucket that belongs to `requester`; one they have already stays as it is, and has to
+    be as they want it. A request with tags is for a new one: infrastructure tools tell by the
+    answer that a bucket is another stack's.
+
+    Args:
+        location_constraint: the region that the client asks for; empty for any.
+        object_ownership: the owner of objects that others write to it; empty for the writers.
+        is_locked: whether its versions can be locked, which takes versions.
+        known: of the request, for policies.
+
+    Raises:
+        AccessDenied: anonymous requesters own nothing, others may not.
+        InvalidBucketName: the name breaks S3's rules.
+        IllegalLocationConstraintException: another region was asked for.
+        BucketAlreadyExists: another user has it.
+        BucketAlreadyOwnedByYou: they have it, and it isn't what they ask for, or is to have tags.
+    """
+    arn = BUCKET_ARN_PREFIX + name
+    for action in _creating_actions(acl, object_ownership, is_locked=is_locked, tagging=tagging):
+        authorize_account(requester, action, arn, known)
+    checked_name = check_bucket_name(name)
+    here = gateway.settings.region
+    if location_constraint not in ("", here, *gateway.settings.other_regions):
+        raise IllegalLocationConstraintException(
+            f"The {location_constraint} location constraint is incompatible for the region "
+            "specific endpoint this request was sent to.",
+            LocationConstraint=location_constraint,
+        )
+    configurations = configurations_of_new_bucket(
+        requester.canonical_id,
+        acl,
+        object_ownership,
+        is_locked=is_locked,
+        is_as_aws=gateway.settings.makes_buckets_as_aws,
+    )
+    if tagging is not None:
+        configurations[TAGGING] = encode_configuration(tagging)
+    command = CreateBucket(
+        commit_id=new_commit_id(gateway),
+        name=checked_name,
+        owner_id=requester.canonical_id,
+        location=location_constraint,
+        home_region=location_constraint or here,
+        versioning=VERSIONING_ENABLED if is_locked else "",
+        configurations=configurations,
+    )
+    outcome = committed(await gateway.commits.commit(command))
+    if not outcome.existed:
+        return
+    asked = {
+        ACL: bool(acl),
+        OBJECT_LOCK: is_locked,
+        OWNERSHIP: bool(object_ownership),
+    }
+    with gateway.index.snapshot() as snapshot:
+        bucket = existing_bucket(snapshot, checked_name)
+    wanted = msgspec.structs.replace(bucket, configurations=configurations)
+    if tagging is not None or any(
+        asked[name] and not _are_alike(bucket, wanted, name) for name in asked
+    ):
+        raise BucketAlreadyOwnedByYou(BucketName=checked_name)
+
+
+def _are_alike(bucket: BucketInfo, other: BucketInfo, name: str) -> bool:
+    """Whether two buckets of one owner have the same of a configuration, said or by default."""
+    found, wanted = bucket.configurations.get(name), other.configurations.get(name)
+    if name == ACL:
+        return stored_acl(found, bucket.owner_id) == stored_acl(wanted, other.owner_id)
+    if name == OWNERSHIP:
+        return object_ownership(bucket) == object_ownership(other)
+    assert name == OBJECT_LOCK, name
+    return found is not None  # its default retention is said later
+
+
+def _creating_actions(
+    acl: RequestedAcl, object_ownership: str, *, is_locked: bool, tagging: Tagging | None
+) -> list[str]:
+    """The actions that making such a bucket takes. Source: S3 API Reference, "CreateBucket"."""
+    actions = ["s3:CreateBucket"]
+    if acl and acl.canned != "private":
+        actions.append("s3:PutBucketAcl")
+    if object_ownership:
+        actions.append("s3:PutBucketOwnershipControls")
+    if is_locked:
+        actions += ["s3:PutBucketObjectLockConfiguration", "s3:PutBucketVersioning"]
+    if tagging is not None:
+        actions.append("s3:TagResource")
+    return actions
+
+
+async def delete_bucket(gateway: Gateway, access: Access, name: str) -> None:
+    """Removes an empty bucket; uploads pending in it end.
+
+    Raises:
+        NoSuchBucket, AccessDenied, BucketNotEmpty: S3's reasons.
+    """
+    bucket = head_bucket(gateway, access, name)
+    command = DeleteBucket(
+        commit_id=new_commit_id(gateway),
+        bucket_id=bucket.bucket_id,
+        name=bucket.name,
+    )
+    committed(await gateway.commits.commit(command))
+
+
+async def put_configuration(
+    gateway: Gateway, bucket: BucketInfo, configuration: str, document: bytes | None
+) -> None:
+    """Gives a bucket an S3 document, or takes it away: None. Durable when this returns.
+
+    Args:
+        bucket: which the requester may configure so.
+        configuration: the document's name in `BucketInfo.configurations`.
+        document: as the client will get it back.
+
+    Raises:
+        NoSuchBucket: it is gone by now.
+    """
+    command = PutBucketConfiguration(
+        commit_id=new_commit_id(gateway),
+        bucket_id=bucket.bucket_id,
+        bucket_name=bucket.name,
+        configuration=configuration,
+        document=document,
+    )
+    committed(await gateway.commits.commit(command))
+
+
+async def put_versioning(gateway: Gateway, bucket: BucketInfo, versioning: str) -> None:
+    """Enables versioning of a bucket, or suspends it. Durable when this returns.
+
+    Raises:
+        NoSuchBucket: it is gone by now.
+        InvalidBucketState: its versions can be locked, so they stay.
+    """
+    command = PutBucketVersioning(
+        commit_id=new_commit_id(gateway),
+        bucket_id=bucket.bucket_id,
+        bucket_name=bucket.name,
+        versioning=versioning,
+    )
+    committed(await gateway.commits.commit(command))
+
+
+def location_constraint_of(gateway: Gateway, bucket: BucketInfo) -> str:
+    """The location that GetBucketLocation answers.
+
+    It is the one that the bucket was made with, or else the region, which S3 leaves empty for
+    us-east-1.
+    """
+    if bucket.location:
+        return bucket.location
+    region = gateway.settings.region
+    if gateway.settings.other_regions:
+        region = bucket.home_region or region
+    return "" if region == _DEFAULT_REGION else region
+
+
+async def list_buckets(
+    gateway: Gateway,
+    requester: Requester,
+    *,
+    prefix: str,
+    region: str,
+    after: str,
+    limit: int,
+    known: Known = NOTHING_KNOWN,
+) -> BucketPage:
+    """The first `limit` buckets of `requester` in `region` whose names begin with `prefix`.
+
+    `after` says that only greater names are wanted. Empty texts restrict nothing.
+
+    Raises:
+        AccessDenied: anonymous requesters own nothing, others may not.
+    """
+    authorize_account(requester, LIST_BUCKETS, known=known)
+    if region not in ("", gateway.settings.region):
+        return BucketPage([], None)
+    owned = owner_prefix(requester.canonical_id)
+    stop = prefix_end(owned + prefix.encode())
+    start = owned + max(prefix.encode(), after.encode() + b"\0" if after else b"")
+    buckets: list[BucketInfo] = []
+    while True:
+        with gateway.index.snapshot() as snapshot:
+            rows = snapshot.scan(Table.BUCKETS_BY_OWNER, start, stop, BUCKETS_PER_SLICE)
+            names = [row_key[len(owned) :].decode() for row_key, _ in rows]
+            found = [bucket for name in names if (bucket := find_bucket(snapshot, name))]
+        buckets += found
+        if len(buckets) > limit:
+            return BucketPage(buckets[:limit], buckets[limit - 1].name)
+        if len(rows) < BUCKETS_PER_SLICE:
+            return BucketPage(buckets, None)
+        start = rows[-1][0] + b"\0"
+        await gateway.tasks.sleep(0)
+
+
+async def every_bucket(gateway: Gateway) -> AsyncIterator[BucketInfo]:
+    """All buckets, by name."""
+    start = b""
+    while True:
+        with gateway.index.snapshot() as snapshot:
+            rows = snapshot.scan(Table.BUCKETS, start, None, BUCKETS_PER_SLICE)
+        for _, value in rows:
+            yield BUCKET.decode(value)
+        if len(rows) < BUCKETS_PER_SLICE:
+            return
+        start = rows[-1][0] + b"\0"
+        await gateway.tasks.sleep(0)

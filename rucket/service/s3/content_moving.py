@@ -1,0 +1,177 @@
+"""Moves the bytes of a version to another storage class, and those of any row to another blob.
+
+Blobs are copied as they are, encrypted or not, and verified while they are read; then one command
+has the version read from the copies, and the old blobs are given up. Large versions take several
+such commands. Open reads go on.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NoReturn
+
+import msgspec
+
+from rucket import removal
+from rucket.model.errors import ConditionalRequestConflict, CorruptionError
+from rucket.model.names import BlobId
+from rucket.model.records import Content, Extent
+from rucket.service.blocking_work import BlockingWork
+from rucket.service.commits import committed, new_commit_id
+from rucket.service.s3.ingest import applied_hlc, commit_new_blobs, discard
+from rucket.state.commands import MoveContent
+from rucket.state.object_versions import find_version
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from rucket.model.records import BucketInfo, VersionName
+    from rucket.ports.blobs import BlobReader, Blobs, BlobWriter
+    from rucket.service.gateway import Gateway
+
+UNNAMED_S_MAX: Final = 10 * 60.0
+"""A blob that no row names for much longer is taken for an orphan (`rucket.jobs.garbage`)."""
+
+_PIECE_SIZE_BYTES: Final = 1024 * 1024
+
+
+async def move_to_class(
+    gateway: Gateway, bucket: BucketInfo, key: str, version: VersionName, storage_class: str
+) -> None:
+    """Gives a version another storage class. Durable when this returns.
+
+    Raises:
+        ConditionalRequestConflict: it has changed meanwhile, or is gone.
+        CorruptionError, DeviceError, StorageFullError: its bytes could not be read or written.
+    """
+    place = bucket.bucket_id, key, version
+    with gateway.readers.begin():
+        with gateway.index.snapshot() as snapshot:
+            found = find_version(snapshot, *place)
+        if found is None or found[0].is_delete_marker:
+            raise ConditionalRequestConflict
+        metadata, content = found
+        extents, unnamed = list(content.extents), list[Extent]()
+        named_s = gateway.clock.monotonic_s()
+        for number, extent in enumerate(content.extents):
+            if gateway.blobs.is_placed_for(BlobId(extent.blob_id), storage_class):
+                continue
+            try:
+                extents[number] = await copy_extent(gateway, extent, storage_class)
+            except BaseException as error:
+                await discard(gateway, Content(extents=tuple(unnamed)))
+                if isinstance(error, FileNotFoundError):
+                    _explain_missing(gateway, place, content, error)
+                raise
+            unnamed.append(extents[number])
+            if gateway.clock.monotonic_s() - named_s >= UNNAMED_S_MAX:
+                moved = msgspec.structs.replace(content, extents=tuple(extents))
+                await _commit(gateway, place, content, moved, metadata.storage_class, unnamed)
+                content, unnamed, named_s = moved, [], gateway.clock.monotonic_s()
+        moved = msgspec.structs.replace(content, extents=tuple(extents))
+        await _commit(gateway, place, content, moved, storage_class, unnamed)
+
+
+async def _commit(
+    gateway: Gateway,
+    place: tuple[int, str, VersionName],
+    expected: Content,
+    content: Content,
+    storage_class: str,
+    unnamed: Sequence[Extent],
+) -> None:
+    """Has the version read from where its bytes are now; `unnamed` are the new ones of these."""
+    commit_id = new_commit_id(gateway)
+    command = MoveContent(commit_id, *place, expected, content, storage_class)
+    committed(await commit_new_blobs(gateway, command, Content(extents=tuple(unnamed))))
+
+
+def _explain_missing(
+    gateway: Gateway, place: tuple[int, str, VersionName], content: Content, error: Exception
+) -> NoReturn:
+    """A blob is gone: with its version, or the version has lost it."""
+    with gateway.index.snapshot() as snapshot:
+        found = find_version(snapshot, *place)
+    if found is None or found[1] != content:
+        raise ConditionalRequestConflict from error
+    raise CorruptionError(f"object {place[1]}", f"a blob of it is missing: {error}") from error
+
+
+async def copy_extent(
+    gateway: Gateway,
+    extent: Extent,
+    storage_class: str,
+    pause_after: Callable[[int], float] = lambda _: 0.0,
+) -> Extent:
+    """A new blob with the bytes that an extent names, which no command names yet. After each piece
+    it pauses for as long as `pause_after` says of its bytes.
+
+    Raises:
+        FileNotFoundError: there is no such blob any more.
+        CorruptionError, DeviceError, StorageFullError: it could not be read, or none be written.
+    """
+    begun_hlc = applied_hlc(gateway)
+    copy = _ExtentCopy(gateway.blobs, extent, storage_class)
+    work: BlockingWork[int] | None = None
+    try:
+        while copy.blob_id is None:
+            work = BlockingWork(gateway.tasks, "copy blob", None, copy.step)
+            size_bytes = await work.result()
+            await gateway.tasks.sleep(pause_after(size_bytes))
+    except BaseException:
+        gateway.tasks.spawn(_give_up(gateway, copy, work), "abort copy")
+        raise
+    gateway.new_blobs.add(copy.blob_id, begun_hlc)
+    return Extent(copy.blob_id, extent.size_bytes)
+
+
+async def _give_up(gateway: Gateway, copy: _ExtentCopy, work: BlockingWork[int] | None) -> None:
+    if work is not None:
+        await work.ended()
+    await gateway.tasks.run_blocking(copy.discard)
+
+
+class _ExtentCopy:
+    """A blob that is being made of the bytes that an extent names. The calls block, and come one
+    after the other.
+
+    Attributes:
+        blob_id: once it is durable.
+    """
+
+    def __init__(self, blobs: Blobs, extent: Extent, storage_class: str) -> None:
+        self.blob_id: BlobId | None = None
+        self._blobs = blobs
+        self._extent = extent
+        self._storage_class = storage_class
+        self._reader: BlobReader | None = None
+        self._writer: BlobWriter | None = None
+        self._copied_bytes = 0
+
+    def step(self) -> int:
+        """Copies the next bytes; says how many. With the last of them, the blob is finished."""
+        extent = self._extent
+        if self._reader is None:
+            self._reader = self._blobs.open(BlobId(extent.blob_id))
+        if self._writer is None:
+            self._writer = self._blobs.create(self._storage_class, extent.size_bytes)
+        size_bytes = min(_PIECE_SIZE_BYTES, extent.size_bytes - self._copied_bytes)
+        if size_bytes:
+            self._writer.write(self._reader.read(extent.offset + self._copied_bytes, size_bytes))
+            self._copied_bytes += size_bytes
+        if self._copied_bytes == extent.size_bytes:
+            self.blob_id = self._writer.finish()
+            self._close()
+        return size_bytes
+
+    def _close(self) -> None:
+        if self._reader is not None:
+            self._reader.close()
+            self._reader = None
+
+    def discard(self) -> None:
+        """Leaves nothing behind."""
+        self._close()
+        if self._writer is not None:
+            self._writer.abort()
+        if self.blob_id is not None:
+            removal.remove_unpublished(self._blobs, [self.blob_id])

@@ -1,0 +1,427 @@
+"""Copies inside the store: CopyObject and UploadPartCopy.
+
+A copy shares the blobs of its source: no byte moves, and the source may go away afterwards. Until
+the copy is committed, though, the source's blobs are the source's alone; where it is replaced
+meanwhile, `apply` says so (`Conflicted`) and we look again. Inline bytes of a row are copied.
+
+Where the source is encrypted and the copy is not to be, or the other way round, the bytes are read,
+verified and written again; an encrypted part always is, since it is a stream of its own. So they
+are where the storage class of the copy is kept on other devices.
+
+A copy is as if its bytes had been put at once: its entity tag is their MD5, unless its key hides
+that, its checksum covers all of them, and it has no parts. Of a
+source that was put at once these are known; the bytes of one that was uploaded in parts, or hides
+its MD5, are read, and verified. So are those of a copied part, unless they are a whole object that
+was put at once.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Protocol
+
+import msgspec
+
+from rucket.model.encryption import hides_content, streams_of
+from rucket.model.errors import ConditionalRequestConflict, CorruptionError
+from rucket.model.hlc import HlcTimestamp
+from rucket.model.names import BlobId
+from rucket.model.records import Checksum, Content, Extent, ObjectMetadata, Part
+from rucket.service.commits import committed_or_conflicted, new_commit_id
+from rucket.service.index_prefetch import fetch
+from rucket.service.reading import (
+    ByteSpan,
+    ContentStream,
+    Piece,
+    blob_spans,
+    open_content,
+    scan_content,
+)
+from rucket.service.s3.ingest import commit_new_blobs, entity_tag, ingest
+from rucket.service.s3.multipart import pending_upload, put_part_command
+from rucket.service.s3.objects import StoredObject, metadata_for_rules
+from rucket.service.s3.versions import commit_to_bucket, written_version_id
+from rucket.state.commands import PutObject, WriteCondition
+from rucket.state.outcomes import Committed
+from rucket.state.placement import placement_group
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rucket.model.records import BucketInfo, Record
+    from rucket.ports.blobs import Blobs
+    from rucket.ports.index import Snapshot
+    from rucket.service.encryption.object_encryption import ObjectEncryption
+    from rucket.service.gateway import Gateway
+    from rucket.service.s3.ingest import Hasher, Ingested
+    from rucket.service.s3.multipart import UploadName
+
+COPY_ATTEMPTS_MAX = 5
+
+FindSource = Callable[["Snapshot"], tuple[ObjectMetadata, Content]]
+"""Finds the source, and raises S3Error if it isn't there or not for the requester."""
+
+
+class ChecksumComputation(Protocol):
+    """Computes a checksum that is kept."""
+
+    @property
+    def algorithm(self) -> str:
+        """The S3 name of the algorithm."""
+        ...
+
+    def update(self, data: bytes | bytearray | memoryview, /) -> None:
+        """Takes the next bytes."""
+        ...
+
+    def checksum(self) -> Checksum:
+        """The checksum of all bytes so far."""
+        ...
+
+
+NewChecksum = Callable[[], ChecksumComputation]
+
+
+@dataclass(frozen=True, slots=True)
+class CopyPlan:
+    """The target of a copy, once its source is known.
+
+    Attributes:
+        metadata: of the copy; fields that depend on the bytes are filled in here.
+        new_checksum: None keeps the source's, which covers all its bytes; otherwise they are read
+            for another.
+    """
+
+    metadata: ObjectMetadata
+    new_checksum: NewChecksum | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class PartPlan:
+    """The span of an object that is copied, and the part of an upload that it becomes.
+
+    Attributes:
+        select: the span, once the source is known; raises S3Error to refuse.
+    """
+
+    name: UploadName
+    part_number: int
+    select: Callable[[ObjectMetadata], ByteSpan]
+    new_checksum: NewChecksum
+
+
+async def copy_object(
+    gateway: Gateway,
+    find_source: FindSource,
+    bucket: BucketInfo,
+    key: str,
+    plan_copy: Callable[[ObjectMetadata], CopyPlan],
+    condition: WriteCondition,
+    encryption: ObjectEncryption | None = None,
+) -> StoredObject:
+    """Makes an object of the bytes of another. Durable when this returns.
+
+    `plan_copy` is called with the metadata of the source, maybe more than once; it raises S3Error
+    to refuse. Without `encryption`, of this request, the copy is encrypted as the server does.
+
+    Raises:
+        S3Error: by `find_source`, `plan_copy`, or because of `condition`.
+        ConditionalRequestConflict: the source keeps changing.
+        CorruptionError: the bytes of the source had to be read and aren't what was written.
+    """
+    reader = _SourceReader(gateway, encryption or gateway.encryption)
+    with gateway.readers.begin():
+        await fetch(gateway, find_source)
+        for _ in range(COPY_ATTEMPTS_MAX):
+            with gateway.index.snapshot() as snapshot:
+                source, content = find_source(snapshot)
+            plan = plan_copy(source)
+            await reader.encryption.load_key(source.encryption, gateway.tasks)
+            copied = await _copy_content(reader, source, content, plan)
+            if copied is None:
+                continue
+            command = PutObject(
+                commit_id=new_commit_id(gateway),
+                bucket_id=bucket.bucket_id,
+                key=key,
+                metadata=msgspec.structs.replace(
+                    copied.metadata,
+                    placement_group=placement_group(bucket.bucket_id, key),
+                    home_region=gateway.settings.region,
+                ),
+                content=copied.content,
+                condition=condition,
+                shares_blobs=copied.ingested is None and bool(copied.content.extents),
+                bucket_name=bucket.name,
+                is_copy=True,
+                versioning=bucket.versioning,
+            )
+            outcome = committed_or_conflicted(await _commit(gateway, command, copied.ingested))
+            if isinstance(outcome, Committed):
+                return StoredObject(
+                    copied.metadata.etag,
+                    HlcTimestamp(outcome.hlc).physical_ms,
+                    copied.metadata.checksum,
+                    encryption=copied.metadata.encryption,
+                    version_id=written_version_id(outcome),
+                    metadata=metadata_for_rules(bucket, command.metadata, outcome.hlc),
+                )
+        raise ConditionalRequestConflict
+
+
+@dataclass(frozen=True, slots=True)
+class _Copied:
+    """The content of a copy.
+
+    Attributes:
+        ingested: the bytes, if they have been written again and aren't shared.
+    """
+
+    metadata: ObjectMetadata
+    content: Content
+    ingested: Ingested | None = None
+
+
+async def _copy_content(
+    reader: _SourceReader, source: ObjectMetadata, content: Content, plan: CopyPlan
+) -> _Copied | None:
+    """Shares the bytes of the source, or writes them again where the copy is to be encrypted and
+    the source isn't, or the other way round, or where its storage class is kept elsewhere. None if
+    the source has changed.
+    """
+    gateway = reader.gateway
+    computation = None if plan.new_checksum is None else plan.new_checksum()
+    hashers: list[Hasher] = [] if computation is None else [computation]
+    whole = ByteSpan(0, source.size_bytes)
+    etag, streams = source.etag, source.streams
+    ingested: Ingested | None = None
+    is_shared = is_placed_for(gateway.blobs, content, plan.metadata.storage_class)
+    if is_shared and (source.encryption is not None) == reader.encryption.is_on:
+        encryption = None
+        if source.encryption is not None:
+            encryption = reader.encryption.for_copy(source.encryption, gateway.random)
+        md5 = hashlib.md5(usedforsecurity=False)
+        is_hidden = hides_content(encryption)
+        is_md5_known = not source.parts and not hides_content(source.encryption)
+        if not is_md5_known and not is_hidden:
+            hashers.append(md5)
+        if hashers and not await reader.scan(source, content, whole, hashers):
+            return None
+        if is_hidden or not is_md5_known:
+            etag = entity_tag(md5.digest(), encryption, gateway.random)
+        if source.parts:
+            streams = streams_of(source) if source.parts[0].stream_id else ()
+    else:
+        encryption, sealer = reader.encryption.new_object(gateway.random)
+        payload = await reader.payload(source, content, whole, hashers)
+        if payload is None:
+            return None
+        async with payload:
+            ingested = await ingest(gateway, payload, plan.metadata.storage_class, sealer=sealer)
+        etag = entity_tag(ingested.md5, encryption, gateway.random)
+        content, streams = ingested.content, ()
+    metadata = msgspec.structs.replace(
+        plan.metadata,
+        size_bytes=source.size_bytes,
+        etag=etag,
+        checksum=source.checksum if computation is None else computation.checksum(),
+        encryption=encryption,
+        streams=streams,
+    )
+    return _Copied(metadata, content, ingested)
+
+
+def is_placed_for(blobs: Blobs, content: Content, storage_class: str) -> bool:
+    """Whether an object of a storage class may share all blobs of a content."""
+    return all(
+        blobs.is_placed_for(BlobId(extent.blob_id), storage_class) for extent in content.extents
+    )
+
+
+async def _commit(gateway: Gateway, command: Record, ingested: Ingested | None) -> Record:
+    if ingested is None:
+        return await commit_to_bucket(gateway, command)
+    return await commit_new_blobs(gateway, command, ingested.content)
+
+
+async def copy_part(
+    gateway: Gateway,
+    find_source: FindSource,
+    plan: PartPlan,
+    encryption: ObjectEncryption | None = None,
+) -> StoredObject:
+    """Adds bytes of an object as a part, over the one that had its number.
+
+    Raises:
+        NoSuchUpload: the upload has ended, or never was.
+        S3Error: by `find_source` or the plan.
+        ConditionalRequestConflict: the source keeps changing.
+        CorruptionError: the bytes of the source aren't what was written.
+    """
+    reader = _SourceReader(gateway, encryption or gateway.encryption)
+    with gateway.readers.begin():
+        await fetch(gateway, find_source)
+        for _ in range(COPY_ATTEMPTS_MAX):
+            with gateway.index.snapshot() as snapshot:
+                source, content = find_source(snapshot)
+                template = pending_upload(snapshot, plan.name).template
+            span = plan.select(source)
+            for record in (source.encryption, template.encryption):
+                await reader.encryption.load_key(record, gateway.tasks)
+            copied = await _copy_part_content(reader, (source, content), span, plan, template)
+            if copied is None:
+                continue
+            part, content, ingested = copied
+            command = msgspec.structs.replace(
+                put_part_command(gateway, plan.name, plan.part_number, part, content),
+                shares_blobs=ingested is None and bool(content.extents),
+            )
+            outcome = committed_or_conflicted(await _commit(gateway, command, ingested))
+            if isinstance(outcome, Committed):
+                return StoredObject(
+                    part.etag,
+                    HlcTimestamp(outcome.hlc).physical_ms,
+                    part.checksum,
+                    encryption=template.encryption,
+                )
+        raise ConditionalRequestConflict
+
+
+async def _copy_part_content(
+    reader: _SourceReader,
+    found: tuple[ObjectMetadata, Content],
+    span: ByteSpan,
+    plan: PartPlan,
+    template: ObjectMetadata,
+) -> tuple[Part, Content, Ingested | None] | None:
+    """Shares the bytes in blobs, or writes them again: parts have streams of their own where they
+    are encrypted, are never in a row, and are where their storage class is kept. None if the source
+    has changed.
+    """
+    gateway, (source, content) = reader.gateway, found
+    computation = plan.new_checksum()
+    is_shared = content.inline is None and is_placed_for(
+        gateway.blobs, content, template.storage_class
+    )
+    if is_shared and source.encryption is None and template.encryption is None:
+        described = _described_already(source, span, computation.algorithm)
+        if described is None:
+            md5 = hashlib.md5(usedforsecurity=False)
+            if not await reader.scan(source, content, span, [md5, computation]):
+                return None
+            described = Part(0, span.size_bytes, md5.hexdigest(), computation.checksum())
+        extents = tuple(
+            Extent(part.blob_id, part.size_bytes, part.offset) for part in blob_spans(content, span)
+        )
+        return described, Content(extents=extents), None
+    payload = await reader.payload(source, content, span, [computation])
+    if payload is None:
+        return None
+    stream_id, sealer = reader.encryption.new_part(template.encryption, gateway.random)
+    async with payload:
+        ingested = await ingest(
+            gateway, payload, template.storage_class, may_be_inline=False, sealer=sealer
+        )
+    etag = entity_tag(ingested.md5, template.encryption, gateway.random)
+    part = Part(0, span.size_bytes, etag, computation.checksum(), stream_id=stream_id)
+    return part, ingested.content, ingested
+
+
+def _described_already(source: ObjectMetadata, span: ByteSpan, algorithm: str) -> Part | None:
+    """The part that a whole object becomes whose entity tag is the MD5 of its bytes."""
+    is_whole = span == ByteSpan(0, source.size_bytes) and not source.parts
+    checksum = source.checksum
+    if is_whole and checksum is not None and checksum.algorithm == algorithm:
+        return Part(0, source.size_bytes, source.etag, checksum)
+    return None
+
+
+class _SourceReader:
+    """Reads sources, and notices when the same blob is missing twice, which no change of the source
+    explains.
+    """
+
+    def __init__(self, gateway: Gateway, encryption: ObjectEncryption) -> None:
+        self.gateway = gateway
+        self.encryption = encryption
+        self._names_missed: set[bytes] = set()
+
+    async def scan(
+        self,
+        source: ObjectMetadata,
+        content: Content,
+        span: ByteSpan,
+        hashers: Sequence[Hasher],
+    ) -> bool:
+        """Feeds `hashers`; False if a blob was gone, so that the snapshot was old."""
+
+        def take(piece: Piece) -> None:
+            for hasher in hashers:
+                hasher.update(piece)
+
+        gateway = self.gateway
+        opener = self.encryption.opener(source)
+        try:
+            await scan_content(gateway.blobs, gateway.tasks, content, span, take, opener)
+        except FileNotFoundError as error:
+            self._note_missing(content, error)
+            return False
+        return True
+
+    async def payload(
+        self,
+        source: ObjectMetadata,
+        content: Content,
+        span: ByteSpan,
+        hashers: Sequence[Hasher],
+    ) -> _SourcePayload | None:
+        """The bytes in `span`, to be written again; None if a blob was gone."""
+        gateway = self.gateway
+        opener = self.encryption.opener(source)
+        try:
+            body = await open_content(gateway.blobs, gateway.tasks, content, span, opener)
+        except FileNotFoundError as error:
+            self._note_missing(content, error)
+            return None
+        return _SourcePayload(body, span.size_bytes, hashers)
+
+    def _note_missing(self, content: Content, error: FileNotFoundError) -> None:
+        names = {extent.blob_id for extent in content.extents}
+        if names & self._names_missed:
+            raise CorruptionError("an object", f"a blob of it is missing: {error}") from error
+        self._names_missed |= names
+
+
+class _SourcePayload:
+    """Bytes of an object, as a body. Closes its source when its context ends."""
+
+    def __init__(
+        self, body: Piece | ContentStream, size_bytes: int, hashers: Sequence[Hasher]
+    ) -> None:
+        self._body = body
+        self.md5 = hashlib.md5(usedforsecurity=False)
+        self._hashers = (self.md5, *hashers)
+        self.size_bytes: int | None = size_bytes
+
+    async def __aenter__(self) -> None:
+        return
+
+    async def __aexit__(self, *_: object) -> None:
+        if isinstance(self._body, ContentStream):
+            await self._body.aclose()
+
+    async def read(self) -> Piece:
+        """The next piece, empty at the end."""
+        if isinstance(self._body, ContentStream):
+            return await anext(self._body, b"")
+        piece, self._body = self._body, b""
+        return piece
+
+    def hashers(self) -> Sequence[Hasher]:
+        """The hashers of the entity tag, and of the checksum that the copy needs."""
+        return self._hashers
+
+    def verify(self) -> None:
+        """The bytes are ours, and were verified when they were read."""

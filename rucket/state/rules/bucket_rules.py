@@ -1,0 +1,149 @@
+"""The commands on buckets. Source: S3 API Reference, the pages of their operations."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from rucket.model.configurations import ACL, OBJECT_LOCK, OWNERSHIP
+from rucket.model.errors import BucketAlreadyExists, BucketNotEmpty, InvalidBucketState
+from rucket.model.records import BucketInfo, BucketStatistics
+from rucket.ports.index import Table
+from rucket.state.object_versions import VERSIONING_ENABLED
+from rucket.state.outcomes import Committed, Outcome, Rejected
+from rucket.state.registers import Kind, forget_bucket, note_change
+from rucket.state.rows import (
+    BUCKET,
+    bucket_prefix,
+    delete_statistics,
+    find_bucket,
+    find_statistics,
+    owner_prefix,
+    put_statistics,
+    take_bucket_id,
+)
+from rucket.state.rules.object_rules import no_such_bucket
+
+if TYPE_CHECKING:
+    from rucket.ports.index import Transaction
+    from rucket.state.commands import (
+        CreateBucket,
+        DeleteBucket,
+        GiveBucket,
+        PutBucketConfiguration,
+        PutBucketVersioning,
+    )
+    from rucket.state.deferred_deletions import Removal
+
+
+def create_bucket(command: CreateBucket, hlc: int, transaction: Transaction) -> Outcome:
+    """Makes the bucket. Its owner may make it again, to no effect, as in us-east-1."""
+    existing = find_bucket(transaction, command.name)
+    if existing is not None:
+        if existing.owner_id == command.owner_id:
+            return Committed(existing.created_hlc, existed=True)
+        return Rejected(BucketAlreadyExists.code, details={"BucketName": command.name})
+    bucket = BucketInfo(
+        bucket_id=take_bucket_id(transaction),
+        name=command.name,
+        owner_id=command.owner_id,
+        created_hlc=hlc,
+        location=command.location,
+        home_region=command.home_region,
+        versioning=command.versioning,
+        configurations=command.configurations,
+    )
+    name = command.name.encode()
+    transaction.put(Table.BUCKETS, name, BUCKET.encode(bucket))
+    transaction.put(Table.BUCKETS_BY_OWNER, owner_prefix(bucket.owner_id) + name, b"")
+    put_statistics(transaction, bucket.bucket_id, BucketStatistics(versioning=bucket.versioning))
+    note_change(transaction, command.region, hlc, (Kind.BUCKET, command.name))
+    return Committed(hlc)
+
+
+def delete_bucket(
+    command: DeleteBucket, hlc: int, transaction: Transaction, removal: Removal
+) -> Outcome:
+    """Removes the bucket if it holds no version and no delete marker. Pending uploads don't keep
+    it; they end, though it may take a while until nothing of them is left.
+    """
+    bucket = find_bucket(transaction, command.name)
+    statistics = find_statistics(transaction, command.bucket_id)
+    if bucket is None or statistics is None or bucket.bucket_id != command.bucket_id:
+        return no_such_bucket()
+    if statistics.object_count + statistics.noncurrent_count + statistics.delete_marker_count:
+        return Rejected(BucketNotEmpty.code, details={"BucketName": command.name})
+    remove_empty_bucket(bucket, transaction, removal)
+    if command.region:
+        forget_bucket(transaction, command.name)
+    note_change(transaction, command.region, hlc, (Kind.BUCKET, command.name), is_removed=True)
+    note_change(transaction, command.region, hlc, (Kind.REMOVAL, command.name, bucket.owner_id))
+    return Committed(hlc)
+
+
+def remove_empty_bucket(bucket: BucketInfo, transaction: Transaction, removal: Removal) -> None:
+    """Removes the rows of a bucket without objects, and the uploads pending in it."""
+    removal.give_up_uploads(bucket_prefix(bucket.bucket_id))
+    name = bucket.name.encode()
+    transaction.delete(Table.BUCKETS, name)
+    transaction.delete(Table.BUCKETS_BY_OWNER, owner_prefix(bucket.owner_id) + name)
+    delete_statistics(transaction, bucket.bucket_id)
+
+
+def put_configuration(
+    command: PutBucketConfiguration, hlc: int, transaction: Transaction
+) -> Outcome:
+    """Changes one of the bucket's documents. Taking away a missing one succeeds, as in S3."""
+    bucket = find_bucket(transaction, command.bucket_name)
+    if bucket is None or bucket.bucket_id != command.bucket_id:
+        return no_such_bucket()
+    configurations = dict(bucket.configurations)
+    configurations.pop(command.configuration, None)
+    if command.document is not None:
+        configurations[command.configuration] = command.document
+    configured = msgspec.structs.replace(bucket, configurations=configurations)
+    transaction.put(Table.BUCKETS, command.bucket_name.encode(), BUCKET.encode(configured))
+    register = Kind.DOCUMENT, command.bucket_name, command.configuration
+    note_change(transaction, command.region, hlc, register)
+    return Committed(hlc)
+
+
+def give_bucket(command: GiveBucket, hlc: int, transaction: Transaction) -> Outcome:
+    """Gives the bucket another owner."""
+    bucket = find_bucket(transaction, command.bucket_name)
+    if bucket is None or bucket.bucket_id != command.bucket_id:
+        return no_such_bucket()
+    configurations = {**bucket.configurations, OWNERSHIP: command.ownership}
+    configurations.pop(ACL, None)
+    given = msgspec.structs.replace(
+        bucket, owner_id=command.owner_id, configurations=configurations
+    )
+    name = command.bucket_name.encode()
+    transaction.delete(Table.BUCKETS_BY_OWNER, owner_prefix(bucket.owner_id) + name)
+    transaction.put(Table.BUCKETS_BY_OWNER, owner_prefix(given.owner_id) + name, b"")
+    transaction.put(Table.BUCKETS, name, BUCKET.encode(given))
+    return Committed(hlc)
+
+
+def put_versioning(command: PutBucketVersioning, hlc: int, transaction: Transaction) -> Outcome:
+    """Enables or suspends versioning; the versions that are there stay."""
+    bucket = find_bucket(transaction, command.bucket_name)
+    statistics = find_statistics(transaction, command.bucket_id)
+    if bucket is None or statistics is None or bucket.bucket_id != command.bucket_id:
+        return no_such_bucket()
+    if OBJECT_LOCK in bucket.configurations and command.versioning != VERSIONING_ENABLED:
+        return Rejected(
+            InvalidBucketState.code,
+            "An Object Lock configuration is present on this bucket, so the versioning state "
+            "cannot be changed.",
+        )
+    changed = msgspec.structs.replace(bucket, versioning=command.versioning)
+    transaction.put(Table.BUCKETS, command.bucket_name.encode(), BUCKET.encode(changed))
+    put_statistics(
+        transaction,
+        command.bucket_id,
+        msgspec.structs.replace(statistics, versioning=command.versioning),
+    )
+    note_change(transaction, command.region, hlc, (Kind.VERSIONING, command.bucket_name))
+    return Committed(hlc)

@@ -1,0 +1,54 @@
+"""MoveExtent: some of a row's bytes are read from another blob, and nothing else changes.
+
+Readers, listings and locks of a version, an upload or a part notice nothing. Other changes of the
+row meanwhile stay, as long as it names the same bytes.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from rucket.model.records import Content
+from rucket.ports.index import Table
+from rucket.state.outcomes import Committed, Conflicted, Outcome
+from rucket.state.references import acquire, may_be_named
+from rucket.state.row_contents import WITH_ATTACHMENT
+from rucket.state.rows import CONFLICT, CONTENT
+
+if TYPE_CHECKING:
+    from rucket.ports.index import Transaction
+    from rucket.state.commands import MoveExtent
+    from rucket.state.deferred_deletions import Removal
+
+
+def move_extent(
+    command: MoveExtent, hlc: int, transaction: Transaction, removal: Removal
+) -> Outcome:
+    """Has a row name `moved` wherever it names `extent`, whose blob is given up."""
+    table, row_key = command.table, command.row_key
+    if table not in WITH_ATTACHMENT and table is not Table.CONFLICTS:
+        return Conflicted()
+    row = transaction.get_with_attachment(table, row_key)
+    if row is None:
+        return Conflicted()
+    value, attachment = row
+    conflict = CONFLICT.decode(value) if table is Table.CONFLICTS else None
+    content = CONTENT.decode(attachment) if conflict is None else conflict.content
+    count = content.extents.count(command.extent)
+    added = Content(extents=(command.moved,) * count)
+    if not count or not may_be_named(added, transaction, is_shared=command.shares_blobs):
+        return Conflicted()
+    acquire(added, transaction)
+    extents = tuple(
+        command.moved if extent == command.extent else extent for extent in content.extents
+    )
+    content = msgspec.structs.replace(content, extents=extents)
+    if conflict is None:
+        attachment = CONTENT.encode(content)
+    else:
+        value = CONFLICT.encode(msgspec.structs.replace(conflict, content=content))
+    transaction.put(table, row_key, value, attachment)
+    removal.give_up(Content(extents=(command.extent,) * count), command.commit_id)
+    return Committed(hlc)

@@ -1,0 +1,253 @@
+"""The commands on multipart uploads. Source: S3 API, CreateMultipartUpload, UploadPart,
+CompleteMultipartUpload, AbortMultipartUpload.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from rucket.model.errors import InvalidPart, NoSuchUpload
+from rucket.model.hlc import HlcTimestamp
+from rucket.model.records import BucketStatistics, CompletedUpload, Content, Part
+from rucket.ports.index import Table
+from rucket.state.object_versions import put_newest
+from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
+from rucket.state.references import acquire, all_in_use, may_be_named
+from rucket.state.rows import (
+    COMPLETED_UPLOAD,
+    CONTENT,
+    PART,
+    UPLOAD,
+    find_completed_upload,
+    find_object_with_content,
+    find_statistics,
+    find_upload,
+    part_number_of_row,
+    part_row_key,
+    parts_range,
+    put_statistics,
+    upload_row_key,
+)
+from rucket.state.rules.object_rules import (
+    new_version,
+    no_such_bucket,
+    write_refusal,
+    written_after,
+)
+
+if TYPE_CHECKING:
+    from rucket.ports.index import Transaction
+    from rucket.state.commands import (
+        AbortMultipartUpload,
+        CompleteMultipartUpload,
+        CreateMultipartUpload,
+        PutPart,
+    )
+    from rucket.state.deferred_deletions import Removal
+
+COMPLETED_UPLOAD_KEPT_MS = 24 * 60 * 60 * 1000
+"""How long a completed upload is remembered for clients that repeat the request."""
+
+_COMPLETED_UPLOADS_LOOKED_AT = 4
+_PARTS_PER_SCAN = 1000
+
+
+def create_upload(command: CreateMultipartUpload, hlc: int, transaction: Transaction) -> Outcome:
+    """Starts an upload."""
+    statistics = find_statistics(transaction, command.bucket_id)
+    if statistics is None:
+        return no_such_bucket()
+    upload = msgspec.structs.replace(command.upload, upload_id=command.commit_id, initiated_hlc=hlc)
+    row_key = upload_row_key(command.bucket_id, command.key, command.commit_id)
+    transaction.put(Table.UPLOADS, row_key, UPLOAD.encode(upload))
+    _count_upload(transaction, command.bucket_id, statistics, 1)
+    return Committed(hlc, version_id=command.commit_id)
+
+
+def put_part(command: PutPart, hlc: int, transaction: Transaction, removal: Removal) -> Outcome:
+    """Adds a part, over the one that had its number."""
+    if find_upload(transaction, command.bucket_id, command.key, command.upload_id) is None:
+        return _no_such_upload(command.upload_id)
+    if find_statistics(transaction, command.bucket_id) is None:
+        return no_such_bucket()  # its uploads are still being removed
+    if not may_be_named(command.content, transaction, is_shared=command.shares_blobs):
+        return Conflicted()
+    acquire(command.content, transaction)
+    row_key = part_row_key(command.upload_id, command.part_number)
+    replaced = transaction.get_with_attachment(Table.PARTS, row_key)
+    if replaced is not None:
+        removal.give_up(CONTENT.decode(replaced[1]), row_key)
+    part = msgspec.structs.replace(command.part, hlc=hlc, version_id=command.commit_id)
+    transaction.put(Table.PARTS, row_key, PART.encode(part), CONTENT.encode(command.content))
+    return Committed(hlc, version_id=command.commit_id, etag=part.etag)
+
+
+def complete_upload(
+    command: CompleteMultipartUpload, hlc: int, transaction: Transaction, removal: Removal
+) -> Outcome:
+    """Makes the object, if the gateway saw the present parts. Parts not chosen are given up."""
+    statistics = find_statistics(transaction, command.bucket_id)
+    if statistics is None:
+        return no_such_bucket()
+    if find_upload(transaction, command.bucket_id, command.key, command.upload_id) is None:
+        return _completed_before(command, transaction)
+    if command.versioning != statistics.versioning:
+        return Conflicted()
+    parts = _parts(transaction, command.upload_id, len(command.parts))
+    stale = _stale_choice(command, parts)
+    if stale is not None:
+        return stale
+    borrowed, given_up = _exchange_references(command, parts)
+    if not all_in_use(borrowed, transaction):
+        return Conflicted()
+    current = find_object_with_content(transaction, command.bucket_id, command.key)
+    refusal = write_refusal(command.condition, current[0] if current else None, command.key)
+    if refusal is not None:
+        return refusal
+    metadata = new_version(command.metadata, command.commit_id, hlc, statistics)
+    metadata = written_after(command, metadata, current, statistics, transaction)
+    # The object gets its references before the parts give up theirs.
+    acquire(borrowed, transaction)
+    new = metadata, command.content
+    put_newest(transaction, command.bucket_id, command.key, current, new, statistics, removal)
+    transaction.delete_range(Table.PARTS, *parts_range(command.upload_id))
+    removal.give_up(given_up, command.upload_id)
+    remove_upload(transaction, command.bucket_id, command.key, command.upload_id)
+    completed = CompletedUpload(
+        command.bucket_id,
+        command.key,
+        command.parts_digest,
+        command.commit_id,
+        metadata.etag,
+        hlc,
+        metadata.checksum,
+        metadata.encryption is not None,
+        metadata.is_null_version,
+        metadata.encryption,
+    )
+    _forget_old_completed_uploads(transaction, hlc)
+    transaction.put(Table.COMPLETED_UPLOADS, command.upload_id, COMPLETED_UPLOAD.encode(completed))
+    return _answer(completed)
+
+
+_Parts = dict[int, tuple[Part, Content]]
+
+
+def _parts(transaction: Transaction, upload_id: bytes, expected_count: int) -> _Parts:
+    """All parts of an upload, by number. There may be up to 10,000, so that they are read together;
+    few other rows are, if there are as many as expected.
+    """
+    parts: _Parts = {}
+    position, stop = parts_range(upload_id)
+    while True:
+        limit = min(max(expected_count - len(parts), 0) + 1, _PARTS_PER_SCAN)
+        rows = transaction.scan_whole(Table.PARTS, position, limit)
+        for row_key, value, attachment in rows:
+            if row_key >= stop:
+                return parts
+            number = part_number_of_row(row_key)
+            parts[number] = PART.decode(value), CONTENT.decode(attachment)
+        if len(rows) < limit:
+            return parts
+        position = rows[-1][0] + b"\0"
+
+
+def _stale_choice(command: CompleteMultipartUpload, parts: _Parts) -> Outcome | None:
+    """The refusal of a choice of parts that have changed since; None if they haven't."""
+    for chosen in command.parts:
+        found = parts.get(chosen.part_number)
+        if found is None:
+            return Rejected(InvalidPart.code, details={"PartNumber": str(chosen.part_number)})
+        if found[0].version_id != chosen.version_id:
+            return Conflicted()
+    return None
+
+
+def _exchange_references(
+    command: CompleteMultipartUpload, parts: _Parts
+) -> tuple[Content, Content]:
+    """The extents that only the object names, and those that only parts name. For all others the
+    object takes over the references of the parts, so that nothing has to be counted.
+    """
+    wanted = Counter(extent.blob_id for extent in command.content.extents)
+    given_up = []
+    for _, content in parts.values():
+        for extent in content.extents:
+            if wanted[extent.blob_id] > 0:
+                wanted[extent.blob_id] -= 1
+            else:
+                given_up.append(extent)
+    borrowed = []
+    for extent in command.content.extents:
+        if wanted[extent.blob_id] > 0:
+            wanted[extent.blob_id] -= 1
+            borrowed.append(extent)
+    return Content(extents=tuple(borrowed)), Content(extents=tuple(given_up))
+
+
+def abort_upload(
+    command: AbortMultipartUpload, hlc: int, transaction: Transaction, removal: Removal
+) -> Outcome:
+    """Ends an upload and gives up its parts."""
+    if find_upload(transaction, command.bucket_id, command.key, command.upload_id) is None:
+        return _no_such_upload(command.upload_id)
+    if find_statistics(transaction, command.bucket_id) is None:
+        return no_such_bucket()  # see `put_part`
+    removal.give_up_parts(command.upload_id)
+    remove_upload(transaction, command.bucket_id, command.key, command.upload_id)
+    return Committed(hlc)
+
+
+def remove_upload(transaction: Transaction, bucket_id: int, key: str, upload_id: bytes) -> None:
+    """Removes the row of an upload that has ended, whose parts are taken care of."""
+    transaction.delete(Table.UPLOADS, upload_row_key(bucket_id, key, upload_id))
+    statistics = find_statistics(transaction, bucket_id)
+    assert statistics is not None, "whoever ends an upload has found its bucket"
+    _count_upload(transaction, bucket_id, statistics, -1)
+
+
+def _count_upload(
+    transaction: Transaction, bucket_id: int, statistics: BucketStatistics, step: int
+) -> None:
+    count = statistics.upload_count + step
+    put_statistics(transaction, bucket_id, msgspec.structs.replace(statistics, upload_count=count))
+
+
+def _completed_before(command: CompleteMultipartUpload, transaction: Transaction) -> Outcome:
+    completed = find_completed_upload(transaction, command.upload_id)
+    if (
+        completed is not None
+        and completed.bucket_id == command.bucket_id
+        and completed.key == command.key
+        and completed.parts_digest == command.parts_digest
+    ):
+        return _answer(completed)
+    return _no_such_upload(command.upload_id)
+
+
+def _answer(completed: CompletedUpload) -> Committed:
+    return Committed(
+        completed.hlc,
+        version_id=completed.version_id,
+        etag=completed.etag,
+        checksum=completed.checksum,
+        is_null_version=completed.is_null_version,
+    )
+
+
+def _no_such_upload(upload_id: bytes) -> Rejected:
+    return Rejected(NoSuchUpload.code, details={"UploadId": upload_id.hex()})
+
+
+def _forget_old_completed_uploads(transaction: Transaction, hlc: int) -> None:
+    """Upload ids begin with the time of their creation, so the first rows are the oldest; a few
+    are looked at for each one that is added, which keeps up.
+    """
+    oldest = transaction.scan(Table.COMPLETED_UPLOADS, b"", None, _COMPLETED_UPLOADS_LOOKED_AT)
+    for upload_id, value in oldest:
+        completed_ms = HlcTimestamp(COMPLETED_UPLOAD.decode(value).hlc).physical_ms
+        if HlcTimestamp(hlc).physical_ms - completed_ms > COMPLETED_UPLOAD_KEPT_MS:
+            transaction.delete(Table.COMPLETED_UPLOADS, upload_id)

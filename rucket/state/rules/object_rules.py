@@ -1,0 +1,370 @@
+"""The commands PutObject, DeleteObject, ChangeObject, MoveContent, RenameObject and ForgetGarbage.
+
+Source: S3 API, PutObject and DeleteObject, with "Conditional writes" of the S3 User Guide. Where
+entity tags are compared on writes, RFC 9110 §13.1 is followed in full: If-None-Match takes tags as
+well as ``*``, and so does If-Match; If-Match on a missing object is NoSuchKey, in deletes too.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from rucket.model.errors import (
+    MethodNotAllowed,
+    NoSuchBucket,
+    NoSuchKey,
+    NoSuchVersion,
+    PreconditionFailed,
+)
+from rucket.model.hlc import HlcTimestamp, physical_ms_of
+from rucket.model.records import NULL_VERSION, Content, ObjectMetadata, Tombstone
+from rucket.ports.index import Table
+from rucket.state.archives import restoration_at, restored
+from rucket.state.causality import IN_PLACE, changed_in_place, seen_in, written_in
+from rucket.state.cluster_version import cluster_version
+from rucket.state.object_lock import (
+    TELLS_RELEASED_HOLDS,
+    lock_clock_ms,
+    removal_refusal,
+    retention_refusal,
+)
+from rucket.state.object_versions import (
+    VERSIONING_ENABLED,
+    find_version,
+    name_of,
+    put_newest,
+    remove_version,
+    rename_current,
+    replace_metadata,
+)
+from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
+from rucket.state.references import acquire, may_be_named
+from rucket.state.rows import find_bucket, find_object_with_content, find_statistics
+from rucket.state.tombstones import put_tombstone
+
+if TYPE_CHECKING:
+    from rucket.model.records import BucketStatistics, VersionName
+    from rucket.ports.index import Transaction
+    from rucket.state.commands import (
+        ChangeObject,
+        CompleteMultipartUpload,
+        DeleteCondition,
+        DeleteObject,
+        ForgetGarbage,
+        MoveContent,
+        PutObject,
+        RenameObject,
+        WriteCondition,
+    )
+    from rucket.state.deferred_deletions import Removal
+    from rucket.state.object_versions import Version
+
+ANY_ETAG = "*"
+
+
+def no_such_bucket() -> Rejected:
+    """The bucket is gone, or another one has its name by now."""
+    return Rejected(NoSuchBucket.code)
+
+
+def write_refusal(
+    condition: WriteCondition, current: ObjectMetadata | None, key: str
+) -> Rejected | None:
+    """Why a write may not happen; None if it may."""
+    if condition.if_match:
+        if current is None:
+            return Rejected(NoSuchKey.code, details={"Key": key})
+        if ANY_ETAG not in condition.if_match and current.etag not in condition.if_match:
+            return Rejected(PreconditionFailed.code, details={"Condition": "If-Match"})
+    unwanted = condition.if_none_match
+    if current is not None and (ANY_ETAG in unwanted or current.etag in unwanted):
+        return Rejected(PreconditionFailed.code, details={"Condition": "If-None-Match"})
+    return None
+
+
+def put_object(command: PutObject, hlc: int, transaction: Transaction, removal: Removal) -> Outcome:
+    """Makes a new current version, unless the condition says otherwise."""
+    statistics = find_statistics(transaction, command.bucket_id)
+    if statistics is None:
+        return no_such_bucket()
+    if command.versioning != statistics.versioning:
+        return Conflicted()
+    current = find_object_with_content(transaction, command.bucket_id, command.key)
+    refusal = write_refusal(command.condition, current[0] if current else None, command.key)
+    if refusal is not None:
+        return refusal
+    if command.content.extents:
+        if not may_be_named(command.content, transaction, is_shared=command.shares_blobs):
+            return Conflicted()
+        # Acquiring comes first: an object may be replaced by one that shares its blobs.
+        acquire(command.content, transaction)
+    metadata = new_version(command.metadata, command.commit_id, hlc, statistics)
+    if command.region:
+        metadata = written_after(command, metadata, current, statistics, transaction)
+    new = metadata, command.content
+    put_newest(transaction, command.bucket_id, command.key, current, new, statistics, removal)
+    return Committed(
+        hlc,
+        version_id=command.commit_id,
+        etag=metadata.etag,
+        is_null_version=metadata.is_null_version,
+    )
+
+
+def new_version(
+    metadata: ObjectMetadata, version_id: bytes, hlc: int, statistics: BucketStatistics
+) -> ObjectMetadata:
+    """The gateway's metadata of an object, with the fields that only `apply` knows."""
+    is_null = statistics.versioning != VERSIONING_ENABLED
+    return msgspec.structs.replace(
+        metadata, version_id=version_id, hlc=hlc, is_null_version=is_null
+    )
+
+
+def written_after(
+    command: PutObject | DeleteObject | CompleteMultipartUpload,
+    metadata: ObjectMetadata,
+    current: Version | None,
+    statistics: BucketStatistics,
+    transaction: Transaction,
+) -> ObjectMetadata:
+    """The same with the versions that its writer had seen. For a null version that is the one it
+    replaces: a writer that knows the current version needn't know a null one behind it.
+    """
+    if command.region and metadata.is_null_version and statistics.versioning:
+        current = find_version(transaction, command.bucket_id, command.key, NULL_VERSION)
+    return written_in(command.region, metadata, current[0] if current else None)
+
+
+def delete_object(
+    command: DeleteObject, hlc: int, transaction: Transaction, removal: Removal
+) -> Outcome:
+    """Removes a version, or hides the current one behind a delete marker. Where there is none, it
+    succeeds, unless the condition has an entity tag; a size or time doesn't count, as in S3.
+    """
+    statistics = find_statistics(transaction, command.bucket_id)
+    if statistics is None:
+        return no_such_bucket()
+    if command.versioning != statistics.versioning:
+        return Conflicted()
+    bucket_id, key = command.bucket_id, command.key
+    if command.version is None and statistics.versioning:
+        return _add_delete_marker(command, hlc, transaction, statistics, removal)
+    removed = (
+        find_object_with_content(transaction, bucket_id, key)  # there never were others
+        if command.version is None
+        else find_version(transaction, bucket_id, key, command.version)
+    )
+    if removed is None and command.condition.if_match is not None:
+        return Rejected(NoSuchKey.code, details={"Key": key})
+    if removed is None:
+        return Committed(hlc)
+    metadata = removed[0]
+    refusal = _delete_refusal(command.condition, metadata) or removal_refusal(
+        metadata,
+        lock_clock_ms(hlc, command.asked_at_ms),
+        bypasses_governance=command.bypasses_governance,
+    )
+    if refusal is not None:
+        return refusal
+    remove_version(transaction, bucket_id, key, removed, statistics, removal)
+    _tell_of_removal(command.region, hlc, (command.bucket_name, key), metadata, transaction)
+    if not statistics.versioning:
+        return Committed(hlc, existed=True)
+    return Committed(
+        hlc,
+        version_id=metadata.version_id,
+        existed=True,
+        is_null_version=metadata.is_null_version,
+        is_delete_marker=metadata.is_delete_marker,
+    )
+
+
+def _tell_of_removal(
+    region: str,
+    hlc: int,
+    place: tuple[str, str],
+    removed: ObjectMetadata,
+    transaction: Transaction,
+) -> None:
+    """Writes a tombstone for other regions, if there are any."""
+    if region:
+        version = NULL_VERSION if removed.is_null_version else name_of(removed)
+        bucket = find_bucket(transaction, place[0])
+        owner_id = "" if bucket is None else bucket.owner_id
+        stone = Tombstone(hlc, region, seen_in(region, removed), hlc, owner_id)
+        put_tombstone(transaction, *place, version, stone)
+
+
+def _add_delete_marker(
+    command: DeleteObject,
+    hlc: int,
+    transaction: Transaction,
+    statistics: BucketStatistics,
+    removal: Removal,
+) -> Outcome:
+    """Adds a delete marker, also where there is no object, as in S3."""
+    current = find_object_with_content(transaction, command.bucket_id, command.key)
+    if current is None and command.condition.if_match is not None:
+        return Rejected(NoSuchKey.code, details={"Key": command.key})
+    if current is not None:
+        refusal = _delete_refusal(command.condition, current[0])
+        if refusal is not None:
+            return refusal
+    marker = new_version(
+        ObjectMetadata(b"", 0, 0, "", command.requester_id, is_delete_marker=True),
+        command.commit_id,
+        hlc,
+        statistics,
+    )
+    marker = written_after(command, marker, current, statistics, transaction)
+    new = marker, Content()
+    put_newest(transaction, command.bucket_id, command.key, current, new, statistics, removal)
+    return Committed(
+        hlc,
+        version_id=command.commit_id,
+        existed=True,
+        is_null_version=marker.is_null_version,
+        is_delete_marker=True,
+    )
+
+
+def change_object(command: ChangeObject, hlc: int, transaction: Transaction) -> Outcome:
+    """Changes tags, ACL, retention or legal hold of a version, or restores an archived one."""
+    found = find_version(transaction, command.bucket_id, command.key, command.version)
+    if found is None:
+        if find_statistics(transaction, command.bucket_id) is None:
+            return no_such_bucket()
+        return no_such_version(command.key, command.version)
+    metadata, content = found
+    if metadata.is_delete_marker:
+        return Rejected(MethodNotAllowed.code, details={"ResourceType": "DeleteMarker"})
+    changes = command.changes
+    if changes.retention is not None:
+        refusal = retention_refusal(
+            metadata,
+            changes.retention,
+            lock_clock_ms(hlc, command.asked_at_ms),
+            bypasses_governance=command.bypasses_governance,
+        )
+        if refusal is not None:
+            return refusal
+    restoration = metadata.restoration
+    if changes.restoration is not None:
+        decided = restored(metadata, changes.restoration, hlc)
+        if isinstance(decided, Rejected):
+            return decided
+        restoration = decided
+    retention = metadata.retention if changes.retention is None else changes.retention
+    changed = msgspec.structs.replace(
+        metadata,
+        tags=metadata.tags if changes.tags is None else changes.tags,
+        acl=metadata.acl if changes.acl is None else changes.acl,
+        retention=retention if retention is not None and retention.mode else None,
+        legal_hold=metadata.legal_hold if changes.legal_hold is None else changes.legal_hold,
+        restoration=restoration,
+    )
+    if changes.legal_hold is not None and cluster_version(transaction) >= TELLS_RELEASED_HOLDS:
+        changed = msgspec.structs.replace(changed, had_legal_hold=True)
+    if command.region:
+        named = (name for name in IN_PLACE if getattr(changes, name) is not None)
+        changed = changed_in_place(changed, list(named), hlc)
+    replace_metadata(transaction, command.bucket_id, command.key, changed, content)
+    return Committed(
+        hlc,
+        version_id=metadata.version_id,
+        etag=metadata.etag,
+        existed=restoration_at(metadata, physical_ms_of(hlc)) is not None,
+        is_null_version=metadata.is_null_version,
+    )
+
+
+def no_such_version(key: str, version: VersionName | None) -> Rejected:
+    """There is no such object, or none of this version."""
+    code = NoSuchKey.code if version is None else NoSuchVersion.code
+    return Rejected(code, details={"Key": key})
+
+
+def move_content(
+    command: MoveContent, hlc: int, transaction: Transaction, removal: Removal
+) -> Outcome:
+    """Has a version name the copies of its bytes, and gives up the old blobs."""
+    found = find_version(transaction, command.bucket_id, command.key, command.version)
+    if found is None or found[1] != command.expected:
+        return Conflicted()
+    if not may_be_named(command.content, transaction, is_shared=False):
+        return Conflicted()
+    acquire(command.content, transaction)
+    metadata = msgspec.structs.replace(
+        found[0], storage_class=command.storage_class, restoration=None
+    )
+    replace_metadata(transaction, command.bucket_id, command.key, metadata, command.content)
+    removal.give_up(found[1], metadata.version_id)
+    return Committed(
+        hlc,
+        version_id=metadata.version_id,
+        etag=metadata.etag,
+        is_null_version=metadata.is_null_version,
+    )
+
+
+def rename_object(
+    command: RenameObject, hlc: int, transaction: Transaction, removal: Removal
+) -> Outcome:
+    """Moves a row; not a byte of the object moves."""
+    bucket_id = command.bucket_id
+    statistics = find_statistics(transaction, bucket_id)
+    if statistics is None:
+        return no_such_bucket()
+    source = find_object_with_content(transaction, bucket_id, command.source_key)
+    replaced = find_object_with_content(transaction, bucket_id, command.key)
+    if (
+        statistics.versioning
+        or source is None
+        or name_of(source[0]) != command.source
+        or (None if replaced is None else name_of(replaced[0])) != command.replaced
+    ):
+        return Conflicted()
+    metadata = msgspec.structs.replace(source[0], placement_group=command.placement_group)
+    if command.region:
+        # For other regions it is another object, which is as new as its name.
+        metadata = msgspec.structs.replace(metadata, hlc=hlc, version_id=command.commit_id)
+        metadata = written_in(command.region, metadata, None if replaced is None else replaced[0])
+        place = command.bucket_name, command.source_key
+        _tell_of_removal(command.region, hlc, place, source[0], transaction)
+    rename_current(
+        transaction,
+        bucket_id,
+        (command.source_key, command.key),
+        (metadata, source[1]),
+        replaced,
+        statistics,
+        removal,
+    )
+    return Committed(hlc, version_id=metadata.version_id, etag=metadata.etag)
+
+
+def _delete_refusal(condition: DeleteCondition, current: ObjectMetadata) -> Rejected | None:
+    modified_s = HlcTimestamp(current.hlc).physical_ms // 1000
+    checks = (
+        ("If-Match", condition.if_match, (current.etag, ANY_ETAG)),
+        ("x-amz-if-match-size", condition.if_match_size_bytes, (current.size_bytes,)),
+        (
+            "x-amz-if-match-last-modified-time",
+            condition.if_match_last_modified_s,
+            (modified_s,),
+        ),
+    )
+    for name, wanted, acceptable in checks:
+        if wanted is not None and wanted not in acceptable:
+            return Rejected(PreconditionFailed.code, details={"Condition": name})
+    return None
+
+
+def forget_garbage(command: ForgetGarbage, hlc: int, transaction: Transaction) -> Outcome:
+    """Takes blobs off the list of garbage."""
+    for blob_id in command.blob_ids:
+        transaction.delete(Table.GARBAGE, blob_id)
+    return Committed(hlc)

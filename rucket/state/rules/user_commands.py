@@ -1,0 +1,283 @@
+"""Applies the commands on users and access keys by the rules of the cluster version. Pure.
+
+Before version 4 a user is one record (`rucket.state.users.user_rules`,
+`rucket.state.users.user_merging`). From version 4 on, these commands also maintain the user's facts
+(`rucket.state.users.user_facts`).
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from rucket.model.entities import Entity
+from rucket.model.records import Register
+from rucket.state.entities import forget_entity, has_entities
+from rucket.state.outcomes import Committed, Conflicted, Outcome
+from rucket.state.registers import Kind, changes_noted, find_register, put_register
+from rucket.state.rows import find_access_key, find_user
+from rucket.state.rules.entity_rules import UNSTORABLE, are_storable, merge_all
+from rucket.state.users import user_merging, user_rules
+from rucket.state.users.user_facts import (
+    BASELINE,
+    DELETION,
+    INACTIVE_KEY,
+    ROOT_CREATED,
+    facts_in,
+    stored_facts,
+    writes_between,
+)
+from rucket.state.users.user_view import (
+    convert_user,
+    deleted_hlc_of,
+    deletion_of,
+    find_user_by_id,
+    is_converted,
+    is_deleted,
+    merge_facts,
+    refresh_user,
+)
+from rucket.state.users.whole_users import inferred_facts, without_receipts
+
+if TYPE_CHECKING:
+    from rucket.model.records import User
+    from rucket.ports.index import Snapshot, Transaction
+    from rucket.state.commands import (
+        DeleteAccessKey,
+        DeleteUser,
+        MergeAccessKey,
+        MergeUser,
+        PutAccessKey,
+        PutUser,
+    )
+
+_RESENT: Final = "resent"
+"""The detail of a user's register if a merge has produced a record that must be sent on."""
+
+
+def put_user(command: PutUser, hlc: int, transaction: Transaction) -> Outcome:
+    """Creates or replaces a user, and writes the facts that differ from the previous record."""
+    if not has_entities(transaction):
+        return user_rules.put_user(command, hlc, transaction)
+    before = find_user(transaction, command.user.name)
+    before_hlc = user_merging.user_changed_hlc(transaction, command.user.name)
+    outcome = user_rules.put_user(command, hlc, transaction)
+    if not isinstance(outcome, Committed):
+        return outcome
+    user, user_id = without_receipts(command.user)[0], command.user.canonical_id
+    if before is not None and before.canonical_id != user_id:
+        _forget_facts(before.canonical_id, transaction)
+        before = None
+    if before is not None and not is_converted(transaction, user_id):
+        merge_facts(inferred_facts(transaction, before, before_hlc), transaction)
+    writes = list(writes_between(None if before is None else without_receipts(before)[0], user))
+    if before is None:
+        _forget_facts(user_id, transaction)
+        writes.append(BASELINE.write(user_id, value=True))
+        root = None if user.iam is None else find_user_by_id(transaction, user.iam.root_id)
+        if root is not None:
+            writes.append(ROOT_CREATED.write(user_id, root.created_hlc))
+    merge_facts([Entity(write.key, write.value, hlc) for write in writes], transaction)
+    refresh_user(user_id, transaction)
+    return outcome
+
+
+def delete_user(command: DeleteUser, hlc: int, transaction: Transaction) -> Outcome:
+    """Deletes a user with its facts. If regions replicate, the deletion is a fact that remains."""
+    user = find_user(transaction, command.name)
+    outcome = user_rules.delete_user(command, hlc, transaction)
+    if user is not None and isinstance(outcome, Committed) and has_entities(transaction):
+        _forget_facts(user.canonical_id, transaction)
+        if command.region:
+            DELETION.merge(transaction, deletion_of(user.canonical_id, user.account_id, hlc))
+    return outcome
+
+
+def _forget_facts(user_id: str, transaction: Transaction) -> None:
+    for fact in stored_facts(transaction, user_id):
+        if fact.key.kind != DELETION.number:
+            forget_entity(transaction, fact.key)
+
+
+def put_access_key(command: PutAccessKey, hlc: int, transaction: Transaction) -> Outcome:
+    """Creates an access key. It records which creation of its user's id it belongs to."""
+    user = find_user(transaction, command.access_key.user_name)
+    created_hlc = user.created_hlc if user is not None and has_entities(transaction) else 0
+    access_key = msgspec.structs.replace(command.access_key, user_created_hlc=created_hlc)
+    command = msgspec.structs.replace(command, access_key=access_key)
+    return user_rules.put_access_key(command, hlc, transaction)
+
+
+def delete_access_key(command: DeleteAccessKey, hlc: int, transaction: Transaction) -> Outcome:
+    """Deletes an access key together with its state."""
+    outcome = user_rules.delete_access_key(command, hlc, transaction)
+    user = find_user(transaction, command.user_name)
+    if user is not None and isinstance(outcome, Committed) and has_entities(transaction):
+        convert_user(user.canonical_id, transaction)
+        forget_entity(transaction, INACTIVE_KEY.key(user.canonical_id, command.access_key_id))
+        refresh_user(user.canonical_id, transaction)
+    return outcome
+
+
+def merge_access_key(command: MergeAccessKey, hlc: int, transaction: Transaction) -> Outcome:
+    """Merges an access key. A key of a deleted user is not kept, even if the id is in use again."""
+    access_key = command.access_key
+    if not has_entities(transaction):
+        if access_key is not None:
+            access_key = msgspec.structs.replace(access_key, user_created_hlc=0)
+        command = msgspec.structs.replace(command, access_key=access_key)
+        return user_merging.merge_access_key(command, hlc, transaction)
+    before = find_access_key(transaction, command.access_key_id)
+    if access_key is not None and before is None:
+        # A full sync can send a new key before the log sends the creation of its user. The log
+        # then repeats the key, so nothing must record it as merged.
+        owner = find_user_by_id(transaction, command.canonical_id)
+        if owner is None or owner.created_hlc < access_key.user_created_hlc:
+            return Committed(hlc, existed=True)
+    outcome = user_merging.merge_access_key(command, hlc, transaction)
+    if not isinstance(outcome, Committed) or outcome.existed:
+        return outcome
+    deleted_hlc = deleted_hlc_of(transaction, command.canonical_id)
+    after = find_access_key(transaction, command.access_key_id)
+    if after is not None and 0 < (after.user_created_hlc or after.created_hlc) <= deleted_hlc:
+        user_merging.delete_key_rows(after, transaction)
+    if before is not None and (user := find_user(transaction, before.user_name)) is not None:
+        refresh_user(user.canonical_id, transaction)
+    return outcome
+
+
+def merge_user(command: MergeUser, hlc: int, transaction: Transaction) -> Outcome:
+    """Merges the deletions, the facts and the creation of a user from another region."""
+    if not has_entities(transaction):
+        return user_merging.merge_user(command, hlc, transaction)
+    if not are_storable(transaction, command.facts):
+        return UNSTORABLE
+    if _newest_hlc(command) >= hlc:
+        return Conflicted()
+    has_changed = False
+    # Both users have to be converted before a name clash renames one of them.
+    if (namesake := find_user(transaction, command.name)) is not None:
+        has_changed |= convert_user(namesake.canonical_id, transaction)
+    if command.user is not None:
+        has_changed |= convert_user(command.user.canonical_id, transaction)
+    has_changed |= merge_all([*_noted_deletions(transaction, command), *command.facts], transaction)
+    for user_id, removed_hlc in command.removed.items():
+        has_changed |= user_merging.note_removal(command.name, user_id, removed_hlc, transaction)
+    if command.user is None:
+        has_changed |= _note_absence(command, hlc, transaction, was_present=namesake is not None)
+    else:
+        has_changed |= _merge_record(
+            command, command.user, hlc, transaction, has_changed=has_changed
+        )
+    return Committed(hlc, existed=not has_changed)
+
+
+def _newest_hlc(command: MergeUser) -> int:
+    stamps = [command.changed_hlc, *command.removed.values()]
+    stamps += [fact.newest_hlc for fact in command.facts]
+    if command.user is not None:
+        stamps += [command.user.created_hlc, user_rules.changed_hlc_of(command.user)]
+    return max(stamps)
+
+
+def _noted_deletions(snapshot: Snapshot, command: MergeUser) -> list[Entity]:
+    """The deletions that only registers record, because an earlier cluster version applied them.
+
+    Under that version a deleted user could come back, and the user may be in use again. Such a
+    user is kept wherever it exists already, and wherever its deletion was never applied.
+    """
+    known = changes_noted(snapshot, Kind.USER_REMOVAL, command.name)
+    sent, deletions = command.user, []
+    for user_id in {**known, **command.removed}:
+        local, known_hlc = find_user_by_id(snapshot, user_id), known.get(user_id, 0)
+        removed_hlc = max(known_hlc, command.removed.get(user_id, 0))
+        if removed_hlc <= deleted_hlc_of(snapshot, user_id):
+            continue
+        is_sent = sent is not None and sent.canonical_id == user_id
+        is_back_there = sent is not None and is_sent and sent.created_hlc <= removed_hlc
+        is_back_here = local is not None and local.created_hlc <= known_hlc == removed_hlc
+        if is_back_here or (is_back_there and local is None and not known_hlc):
+            continue
+        holder = local or (sent if is_sent else None)
+        account_id = "" if holder is None else holder.account_id
+        deletions.append(deletion_of(user_id, account_id, removed_hlc))
+    return deletions
+
+
+def _merge_record(
+    command: MergeUser, record: User, hlc: int, transaction: Transaction, *, has_changed: bool
+) -> bool:
+    """Merges a user that exists in the other region. Returns whether any row changed."""
+    user_id = record.canonical_id
+    is_whole = not any(fact.key == BASELINE.key(user_id) for fact in command.facts)
+    if is_deleted(record, transaction):
+        return _refuse_deleted(command, user_id, hlc, transaction)
+    if is_whole:
+        inferred = inferred_facts(transaction, record, command.changed_hlc)
+        has_changed |= bool(merge_facts(inferred, transaction))
+    user = find_user_by_id(transaction, user_id)
+    if user is None:
+        user = user_merging.with_own_name(record, hlc, transaction)
+        user_merging.replace_user(None, user, transaction)
+        has_changed = True
+    elif record.created_hlc > user.created_hlc:
+        # Two regions created the same id. A deletion between the two must spare the later one.
+        later = msgspec.structs.replace(user, created_hlc=record.created_hlc)
+        user_merging.replace_user(user, later, transaction)
+        has_changed = True
+    register = find_register(transaction, Kind.USER, user.name)
+    known_hlc = 0 if register is None else register.hlc
+    if not has_changed and command.changed_hlc <= known_hlc:
+        return False
+    refresh_user(user_id, transaction)
+    merged = find_user_by_id(transaction, user_id)
+    differs = merged is not None and facts_in(merged) != facts_in(without_receipts(record)[0])
+    # A region that keeps whole records holds the one with the latest timestamp. If that is not the
+    # result of the merge, the result is sent with a later timestamp.
+    if has_changed and (differs or command.changed_hlc < known_hlc):
+        register = Register(hlc, detail=_RESENT)
+    else:
+        detail = "" if register is None else register.detail
+        register = Register(max(command.changed_hlc, known_hlc), detail=detail)
+    put_register(transaction, Kind.USER, user.name, register)
+    return True
+
+
+def _refuse_deleted(command: MergeUser, user_id: str, hlc: int, transaction: Transaction) -> bool:
+    """Sends a deletion again if the other region has changed the deleted user since."""
+    refresh_user(user_id, transaction)
+    deleted_hlc = deleted_hlc_of(transaction, user_id)
+    has_changed = user_merging.note_removal(command.name, user_id, deleted_hlc, transaction)
+    if command.changed_hlc <= user_merging.user_changed_hlc(transaction, command.name):
+        return has_changed
+    is_removed = find_user(transaction, command.name) is None
+    put_register(transaction, Kind.USER, command.name, Register(hlc, is_removed, _RESENT))
+    return True
+
+
+def _note_absence(
+    command: MergeUser, hlc: int, transaction: Transaction, *, was_present: bool
+) -> bool:
+    """Records that a name is free. Returns whether any row changed."""
+    if find_user(transaction, command.name) is not None:
+        return False
+    known = find_register(transaction, Kind.USER, command.name)
+    if known is None or known.hlc < command.changed_hlc:
+        register = Register(command.changed_hlc, is_removed=True)
+    elif known.hlc > command.changed_hlc and was_present:
+        # A later record from here may bring the user back in a region that keeps whole records.
+        register = Register(hlc, is_removed=True, detail=_RESENT)
+    else:
+        return False
+    put_register(transaction, Kind.USER, command.name, register)
+    return True
+
+
+def is_resent(snapshot: Snapshot, command: MergeUser) -> bool:
+    """Whether the result of an applied merge must be sent to the other regions."""
+    user = None if command.user is None else find_user_by_id(snapshot, command.user.canonical_id)
+    register = find_register(snapshot, Kind.USER, command.name if user is None else user.name)
+    return (
+        register is not None and register.detail == _RESENT and register.hlc > command.changed_hlc
+    )

@@ -1,0 +1,59 @@
+"""Converts the users of earlier cluster versions to facts, a batch at a time. Pure.
+
+The command that raises the cluster version converts the first batch. A row in META holds the
+position while users remain. Until its turn comes, a user works as before and is converted by its
+first change.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from rucket.ports.index import Table
+from rucket.state.cluster_version import raise_cluster_version
+from rucket.state.entities import has_entities
+from rucket.state.outcomes import Committed
+from rucket.state.rows import USER
+from rucket.state.users.user_view import convert_user
+
+if TYPE_CHECKING:
+    from rucket.ports.index import Snapshot, Transaction
+    from rucket.state.commands import RaiseClusterVersion
+    from rucket.state.outcomes import Outcome
+
+USERS_PER_BATCH: Final = 200
+"""Part of the rules of `apply`: all nodes must convert the same users in the same command."""
+
+_POSITION: Final = b"next_user_to_convert"
+
+
+def raise_and_convert(command: RaiseClusterVersion, hlc: int, transaction: Transaction) -> Outcome:
+    """Raises the cluster version, and starts the conversion if the new version calls for it."""
+    had_entities = has_entities(transaction)
+    outcome = raise_cluster_version(command, hlc, transaction)
+    if has_entities(transaction) and not had_entities:
+        _convert_from(b"", transaction)
+    return outcome
+
+
+def convert_users(hlc: int, transaction: Transaction) -> Outcome:
+    """Converts the next batch of users, if any remain."""
+    start = transaction.get(Table.META, _POSITION)
+    if start is not None:
+        _convert_from(start, transaction)
+    return Committed(hlc, existed=start is None)
+
+
+def has_users_to_convert(snapshot: Snapshot) -> bool:
+    """Whether a conversion has started and is not finished."""
+    return snapshot.get(Table.META, _POSITION) is not None
+
+
+def _convert_from(start: bytes, transaction: Transaction) -> None:
+    rows = transaction.scan(Table.USERS, start, None, USERS_PER_BATCH + 1)
+    for _, value in rows[:USERS_PER_BATCH]:
+        convert_user(USER.decode(value).canonical_id, transaction)
+    if len(rows) > USERS_PER_BATCH:
+        transaction.put(Table.META, _POSITION, rows[-1][0])
+    elif start:
+        transaction.delete(Table.META, _POSITION)

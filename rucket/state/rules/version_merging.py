@@ -1,0 +1,266 @@
+"""Merging of versions and removals from other regions. Pure.
+
+The outcome is the same in any order of arrival, however often and late they come:
+
+- A version has its place by its stamp. A removed one doesn't come back.
+- Of null versions a key has one: the newest. A deleted one stays deleted, unless it was written
+  later.
+- A version that lost without its winner's writer having seen it is noted as a conflict; if no row
+  has it any more, it is kept hidden.
+- Attributes that change in place take the latest change, each by itself; a retention in compliance
+  mode is never cut short.
+
+An entry's own stamp is greater than any that it brings, so that the next writer has a greater one,
+too: a version ahead of this region's clock has to come again.
+"""
+
+from __future__ import annotations
+
+import enum
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from rucket.model.records import NULL_VERSION, VersionHistory
+from rucket.state.causality import IN_PLACE, had_seen, is_newer, newest_stamp, order_of
+from rucket.state.object_versions import (
+    find_version,
+    insert_version,
+    name_of,
+    newest_version,
+    remove_version,
+    replace_metadata,
+)
+from rucket.state.outcomes import Committed, Conflicted, Outcome
+from rucket.state.references import acquire, may_be_named
+from rucket.state.rows import TRANSFERS_ID, find_statistics, find_upload
+from rucket.state.rules.multipart_rules import remove_upload
+from rucket.state.rules.object_rules import no_such_bucket
+from rucket.state.tombstones import (
+    find_conflict,
+    find_tombstone,
+    is_of_bucket,
+    note_conflict,
+    put_tombstone,
+)
+
+if TYPE_CHECKING:
+    from rucket.model.records import ObjectMetadata, Retention, VersionName
+    from rucket.ports.index import Snapshot, Transaction
+    from rucket.state.commands import MergeRemoval, MergeVersion
+    from rucket.state.deferred_deletions import Removal
+    from rucket.state.object_versions import Version
+
+_COMPLIANCE = "COMPLIANCE"
+
+
+def merge_version(
+    command: MergeVersion, hlc: int, transaction: Transaction, removal: Removal
+) -> Outcome:
+    """Puts a version at its place. If it isn't needed, it `existed`, and its blobs are garbage."""
+    statistics = find_statistics(transaction, command.bucket_id)
+    if statistics is None:
+        return no_such_bucket()
+    new = command.metadata
+    needs_versions = new.is_delete_marker or not new.is_null_version
+    if newest_stamp(new) >= hlc or (needs_versions and not statistics.versioning):
+        return Conflicted()
+    place = command.bucket_id, command.bucket_name, command.key
+    need = need_of(transaction, place, new)
+    if need is Need.CHANGES:
+        _take_changes(command, transaction)
+    if need is not Need.ALL:
+        return Committed(hlc, version_id=new.version_id, existed=True)
+    if not may_be_named(command.content, transaction, is_shared=bool(command.upload_id)):
+        return Conflicted()
+    acquire(command.content, transaction)
+    if command.upload_id:
+        _end_upload(command, transaction, removal)
+    if command.winner is None:
+        _insert(command, hlc, transaction, removal)
+    else:
+        _hide((new, command.content), command.winner, place[1:], hlc, transaction, removal)
+    return Committed(
+        hlc,
+        version_id=new.version_id,
+        etag=new.etag,
+        is_null_version=new.is_null_version,
+        is_delete_marker=new.is_delete_marker,
+    )
+
+
+@enum.unique
+class Need(enum.Enum):
+    """The parts of another region's version that this one needs."""
+
+    ALL = "all"
+    CHANGES = "changes"
+    """Attributes that change in place."""
+
+    NOTHING = "nothing"
+
+
+def need_of(snapshot: Snapshot, place: tuple[int, str, str], new: ObjectMetadata) -> Need:
+    """The missing parts of a version here; `place` is bucket id, bucket name and key."""
+    bucket_id, *names = place
+    bucket_name, key = names
+    found = find_version(snapshot, bucket_id, key, name_of(new))
+    if found is not None:
+        is_same = with_latest_changes(found[0], new) == found[0]
+        return Need.NOTHING if is_same else Need.CHANGES
+    if find_conflict(snapshot, bucket_name, key, name_of(new)) is not None:
+        return Need.NOTHING
+    if not new.is_null_version:
+        stone = find_tombstone(snapshot, bucket_name, key, name_of(new))
+        return Need.ALL if stone is None else Need.NOTHING
+    stone = find_tombstone(snapshot, bucket_name, key)
+    if stone is not None and stone.hlc >= new.hlc:
+        is_lost = not had_seen(stone, new) and not new.is_delete_marker
+        return Need.ALL if is_lost else Need.NOTHING
+    old = find_version(snapshot, bucket_id, key, NULL_VERSION)
+    if old is None or not is_newer(old[0], new):
+        return Need.ALL
+    is_lost = not had_seen(old[0], new) and not new.is_delete_marker
+    return Need.ALL if is_lost else Need.NOTHING
+
+
+def _take_changes(command: MergeVersion, transaction: Transaction) -> None:
+    found = find_version(transaction, command.bucket_id, command.key, name_of(command.metadata))
+    assert found is not None, "it was there"
+    changed = with_latest_changes(found[0], command.metadata)
+    replace_metadata(transaction, command.bucket_id, command.key, changed, found[1])
+
+
+def _insert(command: MergeVersion, hlc: int, transaction: Transaction, removal: Removal) -> None:
+    bucket_id, key = command.bucket_id, command.key
+    place, new = (command.bucket_name, key), (command.metadata, command.content)
+    if new[0].is_null_version:
+        stone = find_tombstone(transaction, *place)
+        if stone is not None and stone.hlc >= new[0].hlc:
+            _hide(new, NULL_VERSION, place, hlc, transaction, removal)
+            return
+        old = find_version(transaction, bucket_id, key, NULL_VERSION)
+        if old is not None and is_newer(old[0], new[0]):
+            _hide(new, name_of(old[0]), place, hlc, transaction, removal)
+            return
+        if old is not None:
+            if not had_seen(new[0], old[0]):
+                _keep_hidden(old, name_of(new[0]), place, hlc, transaction)
+            _remove(transaction, bucket_id, key, old, removal)
+    statistics = find_statistics(transaction, bucket_id)
+    assert statistics is not None, "it was there"
+    newest = newest_version(transaction, bucket_id, key, statistics)
+    if newest is not None:
+        winner, loser = (new, newest) if is_newer(new[0], newest[0]) else (newest, new)
+        # The writer of a null version notes only the null ones that it had seen.
+        is_known = loser[0].is_null_version or not winner[0].is_null_version
+        if is_known and not had_seen(winner[0], loser[0]):
+            name = name_of(winner[0])
+            note_conflict(transaction, place, loser, name, hlc, is_hidden=False)
+    insert_version(transaction, bucket_id, key, new, statistics, removal)
+
+
+def merge_removal(
+    command: MergeRemoval, hlc: int, transaction: Transaction, removal: Removal
+) -> Outcome:
+    """Removes a version, and leaves a tombstone. Versions in another owner's bucket of that name
+    aren't here.
+    """
+    stone, place = command.tombstone, (command.bucket_name, command.key)
+    if stone.hlc >= hlc:
+        return Conflicted()
+    if not is_of_bucket(transaction, command.bucket_name, stone):
+        return Committed(hlc, existed=True)
+    known = find_tombstone(transaction, *place, command.version)
+    if known is not None and known.hlc >= stone.hlc:
+        return Committed(hlc, existed=True)
+    noted = msgspec.structs.replace(stone, noted_hlc=hlc)
+    put_tombstone(transaction, *place, command.version, noted)
+    if find_statistics(transaction, command.bucket_id) is None:
+        return Committed(hlc)
+    if command.version == NULL_VERSION:
+        removed = find_version(transaction, command.bucket_id, command.key, NULL_VERSION)
+        if removed is None or removed[0].hlc > stone.hlc:
+            return Committed(hlc)
+        if not had_seen(stone, removed[0]):
+            _keep_hidden(removed, NULL_VERSION, place, hlc, transaction)
+    else:
+        removed = find_version(transaction, command.bucket_id, command.key, command.version)
+    if removed is not None:
+        _remove(transaction, command.bucket_id, command.key, removed, removal)
+    return Committed(hlc)
+
+
+def with_latest_changes(here: ObjectMetadata, there: ObjectMetadata) -> ObjectMetadata:
+    """A version with the latest changes in place of either region."""
+    ours = {} if here.history is None else here.history.changed
+    theirs = {} if there.history is None else there.history.changed
+    if not theirs:
+        return here
+    taken = {
+        attribute: getattr(there, attribute)
+        for attribute, changed_hlc in theirs.items()
+        if attribute in IN_PLACE
+        and (changed_hlc, order_of(getattr(there, attribute)))
+        > (ours.get(attribute, 0), order_of(getattr(here, attribute)))
+    }
+    if "legal_hold" in taken:
+        taken["had_legal_hold"] = here.had_legal_hold or there.had_legal_hold
+    if "retention" in theirs or "retention" in ours:
+        taken.setdefault("retention", here.retention)
+        taken["retention"] = _stricter(here.retention, there.retention, taken["retention"])
+    changed = {
+        attribute: max(ours.get(attribute, 0), theirs.get(attribute, 0))
+        for attribute in sorted({*ours, *theirs})
+    }
+    seen = {} if here.history is None else here.history.seen
+    return msgspec.structs.replace(here, **taken, history=VersionHistory(seen, changed))
+
+
+def _stricter(
+    here: Retention | None, there: Retention | None, latest: Retention | None
+) -> Retention | None:
+    """The one that was set last, unless it would cut one in compliance mode short."""
+    kept = [each for each in (here, there) if each is not None and each.mode == _COMPLIANCE]
+    if kept:
+        return max(kept, key=lambda retention: retention.retain_until_ms)
+    return latest
+
+
+def _hide(
+    new: Version,
+    winner: VersionName,
+    place: tuple[str, str],
+    hlc: int,
+    transaction: Transaction,
+    removal: Removal,
+) -> None:
+    """Keeps a version that came too late, which has its references, apart."""
+    if new[0].is_delete_marker:
+        removal.give_up(new[1], new[0].version_id)
+    note_conflict(transaction, place, new, winner, hlc, is_hidden=True)
+
+
+def _keep_hidden(
+    old: Version, winner: VersionName, place: tuple[str, str], hlc: int, transaction: Transaction
+) -> None:
+    """Keeps a version that is about to be removed."""
+    if not old[0].is_delete_marker:
+        acquire(old[1], transaction)
+        note_conflict(transaction, place, old, winner, hlc, is_hidden=True)
+
+
+def _remove(
+    transaction: Transaction, bucket_id: int, key: str, removed: Version, removal: Removal
+) -> None:
+    statistics = find_statistics(transaction, bucket_id)
+    assert statistics is not None, "it was there"
+    remove_version(transaction, bucket_id, key, removed, statistics, removal)
+
+
+def _end_upload(command: MergeVersion, transaction: Transaction, removal: Removal) -> None:
+    """The version has its own references by now."""
+    upload_id = command.upload_id
+    if find_upload(transaction, TRANSFERS_ID, command.upload_key, upload_id) is not None:
+        removal.give_up_parts(upload_id)
+        remove_upload(transaction, TRANSFERS_ID, command.upload_key, upload_id)

@@ -1,0 +1,1 @@
+"""How users and access keys are stored in the index and merged between regions."""

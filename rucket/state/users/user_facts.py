@@ -1,0 +1,146 @@
+"""The kinds of entity that describe a user. Pure.
+
+Everything about a user that can change is a *fact*: an entity that the user's canonical id owns.
+The row in USERS is a view of these facts (`rucket.state.users.user_view`), so that authentication
+reads one row.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from rucket.model.entities import EntityWrite
+from rucket.state.entities import EntityKind, latest_or_deleted, latest_or_present
+from rucket.state.rows import Codec
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Sequence
+
+    from rucket.model.entities import Entity, EntityKey
+    from rucket.model.records import User
+    from rucket.ports.index import Snapshot
+
+POLICIES_SIZE_BYTES_MAX: Final = 20 * 1024
+"""The limit for all inline policies of a user together. AWS allows 2,048 characters."""
+
+_USER: Final = "user_id"
+_FLAG: Final = Codec(bool)
+_TEXT: Final = Codec(str)
+
+BASELINE: Final = EntityKind(1, "user-baseline", (_USER,), _FLAG, latest_or_present)
+"""Marks a user as described by facts. Its timestamp is that of the user's creation, or of the
+newest whole record that facts were inferred from.
+"""
+
+DELETION: Final = EntityKind(2, "user-deletion", (_USER,), _TEXT, latest_or_present)
+"""A user with this id that was created up to this timestamp is deleted, with its keys and its IAM
+users. The value is the user's account id, which is empty for an IAM user.
+"""
+
+ROOT_CREATED: Final = EntityKind(3, "user-root-created", (_USER,), Codec(int), latest_or_present)
+"""When the root user of an IAM user was created. A root user can be deleted and created again with
+the same id, and the new one must not inherit IAM users.
+"""
+
+DISPLAY_NAME: Final = EntityKind(4, "user-display-name", (_USER,), _TEXT, latest_or_present)
+EMAIL: Final = EntityKind(5, "user-email", (_USER,), _TEXT, latest_or_deleted)
+DISABLED: Final = EntityKind(6, "user-disabled", (_USER,), _FLAG, latest_or_present)
+PATH: Final = EntityKind(7, "user-path", (_USER,), _TEXT, latest_or_present)
+INLINE_POLICY: Final = EntityKind(
+    8, "user-inline-policy", (_USER, "policy_name"), Codec(bytes), latest_or_deleted
+)
+ATTACHED_POLICY: Final = EntityKind(
+    9, "user-attached-policy", (_USER, "policy_arn"), _FLAG, latest_or_deleted
+)
+INACTIVE_KEY: Final = EntityKind(
+    10, "user-inactive-key", (_USER, "access_key_id"), _FLAG, latest_or_present
+)
+
+USER_KINDS: Final[dict[int, EntityKind[Any]]] = {
+    kind.number: kind
+    for kind in (
+        BASELINE,
+        DELETION,
+        ROOT_CREATED,
+        DISPLAY_NAME,
+        EMAIL,
+        DISABLED,
+        PATH,
+        INLINE_POLICY,
+        ATTACHED_POLICY,
+        INACTIVE_KEY,
+    )
+}
+
+
+def stored_facts(snapshot: Snapshot, user_id: str) -> list[Entity]:
+    """All facts of a user, including tombstones."""
+    return [fact for kind in USER_KINDS.values() for fact in kind.entities_of(snapshot, user_id)]
+
+
+def facts_in(user: User) -> dict[EntityKey, bytes | None]:
+    """The facts that a whole user record states. A fact that does not hold is left out."""
+    user_id, iam = user.canonical_id, user.iam
+    writes = [DISPLAY_NAME.write(user_id, user.display_name)]
+    if user.email:
+        writes.append(EMAIL.write(user_id, user.email))
+    if user.is_disabled:
+        writes.append(DISABLED.write(user_id, value=True))
+    if iam is not None:
+        writes.append(PATH.write(user_id, iam.path))
+        writes += [INLINE_POLICY.write(user_id, text, name) for name, text in iam.policies.items()]
+        writes += [
+            kind.write(user_id, value=True, name=name)
+            for kind, names in (
+                (ATTACHED_POLICY, iam.managed_policies),
+                (INACTIVE_KEY, iam.inactive_access_key_ids),
+            )
+            for name in names
+        ]
+    return {write.key: write.value for write in writes}
+
+
+def writes_between(
+    before: User | None, after: User, restated: Collection[EntityKey] = ()
+) -> tuple[EntityWrite, ...]:
+    """The writes that turn the record `before` into `after`.
+
+    Args:
+        restated: facts to write even if they are unchanged. Repeating a restriction must override
+            an earlier change in another region that has not arrived yet.
+    """
+    old, new = {} if before is None else facts_in(before), facts_in(after)
+    return tuple(
+        EntityWrite(key, new.get(key))
+        for key in {**old, **new}
+        if old.get(key) != new.get(key) or key in restated
+    )
+
+
+def with_facts(user: User, facts: Sequence[Entity]) -> User:
+    """The record of `user` as `facts` describe it."""
+    values: dict[int, dict[str, Any]] = {number: {} for number in USER_KINDS}
+    for fact in sorted(facts, key=lambda each: each.newest_hlc):
+        if fact.value is not None:
+            values[fact.key.kind][fact.key.name] = USER_KINDS[fact.key.kind].codec.decode(
+                fact.value
+            )
+    iam = user.iam
+    if iam is not None:
+        iam = msgspec.structs.replace(
+            iam,
+            path=values[PATH.number].get("", iam.path),
+            policies=values[INLINE_POLICY.number],
+            managed_policies=tuple(values[ATTACHED_POLICY.number]),
+            inactive_access_key_ids=tuple(values[INACTIVE_KEY.number]),
+            changed_hlc=max((fact.newest_hlc for fact in facts), default=0),
+        )
+    return msgspec.structs.replace(
+        user,
+        display_name=values[DISPLAY_NAME.number].get("", user.display_name),
+        email=values[EMAIL.number].get("", ""),
+        is_disabled=bool(values[DISABLED.number]),
+        iam=iam,
+    )

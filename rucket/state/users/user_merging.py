@@ -1,0 +1,236 @@
+"""Merges users and access keys from other regions as whole records. The last change wins.
+
+From cluster version 4 on, `rucket.state.rules.user_commands` merges each fact of a user on its own.
+It uses this module for names, attributes and access keys.
+
+A user is known by the canonical id. Regions that were on their own may each have a user of the same
+name: the one made first keeps it, and the other one is called NAME-ID from then on, with all access
+keys.
+"""
+
+from __future__ import annotations
+
+import sys
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from rucket.model.records import Register
+from rucket.ports.index import Table
+from rucket.state.causality import order_of
+from rucket.state.outcomes import Committed, Conflicted, Outcome
+from rucket.state.registers import Kind, changes_noted, find_register, forget_user, put_register
+from rucket.state.rows import (
+    ACCESS_KEY,
+    USER,
+    access_key_attribute,
+    find_access_key,
+    find_user,
+    find_user_name,
+    prefix_end,
+    user_attribute_key,
+)
+from rucket.state.users.user_rules import attributes_of, delete_attributes, name_below, remove_user
+
+if TYPE_CHECKING:
+    from rucket.model.records import AccessKey, User
+    from rucket.ports.index import Snapshot, Transaction
+    from rucket.state.commands import MergeAccessKey, MergeUser
+
+
+_NAME_LENGTH_MAX = 55
+_ID_LENGTH = 8
+"""Of a name that follows from another one; together, and with a hyphen, 64."""
+
+
+def user_changed_hlc(snapshot: Snapshot, name: str) -> int:
+    """When a user was last changed, or removed; 0 if nothing is known of one."""
+    register = find_register(snapshot, Kind.USER, name)
+    if register is not None:
+        return register.hlc
+    user = find_user(snapshot, name)
+    return 0 if user is None else user.created_hlc
+
+
+def access_key_changed_hlc(snapshot: Snapshot, access_key_id: str) -> int:
+    """The same for an access key."""
+    register = find_register(snapshot, Kind.ACCESS_KEY, access_key_id)
+    if register is not None:
+        return register.hlc
+    access_key = find_access_key(snapshot, access_key_id)
+    return 0 if access_key is None else access_key.created_hlc
+
+
+def merge_user(command: MergeUser, hlc: int, transaction: Transaction) -> Outcome:
+    """Takes the user as changed there, unless it was changed here since. Of two users with the same
+    e-mail address, the one made first keeps it. Access keys stay with their user.
+    """
+    if max(command.changed_hlc, *command.removed.values(), 0) >= hlc:
+        return Conflicted()
+    for canonical_id, removed_hlc in command.removed.items():
+        note_removal(command.name, canonical_id, removed_hlc, transaction)
+    user = command.user
+    if user is None:
+        return _merge_removal(command, hlc, transaction)
+    user = with_own_name(user, hlc, transaction)
+    existing = find_user(transaction, user.name)
+    if existing is None:
+        removed = changes_noted(transaction, Kind.USER_REMOVAL, user.name)
+        known_hlc = removed.get(user.canonical_id, 0)
+    else:
+        known_hlc = user_changed_hlc(transaction, user.name)
+    if not _is_later((command.changed_hlc, user), (known_hlc, existing)):
+        return Committed(hlc, existed=True)
+    put_register(transaction, Kind.USER, user.name, Register(command.changed_hlc))
+    replace_user(existing, user, transaction)
+    return Committed(hlc)
+
+
+def replace_user(existing: User | None, user: User, transaction: Transaction) -> None:
+    """Writes the rows of a user. If another user has the e-mail address, the older one keeps it."""
+    if existing is not None:
+        delete_attributes(transaction, existing)
+    _put(_with_free_attributes(user, transaction), transaction)
+
+
+def _merge_removal(command: MergeUser, hlc: int, transaction: Transaction) -> Outcome:
+    existing = find_user(transaction, command.name)
+    known = user_changed_hlc(transaction, command.name), existing
+    is_other = existing is not None and existing.canonical_id not in command.removed
+    if is_other or not _is_later((command.changed_hlc, None), known):
+        return Committed(hlc, existed=True)
+    register = Register(command.changed_hlc, is_removed=True)
+    put_register(transaction, Kind.USER, command.name, register)
+    if existing is not None:
+        remove_user(existing, transaction)
+    return Committed(hlc)
+
+
+def note_removal(name: str, canonical_id: str, removed_hlc: int, transaction: Transaction) -> bool:
+    """Records that a user was deleted, and removes the access keys that existed then. Returns
+    whether the deletion was new.
+    """
+    known = find_register(transaction, Kind.USER_REMOVAL, name, canonical_id)
+    if known is not None and known.hlc >= removed_hlc:
+        return False
+    put_register(transaction, Kind.USER_REMOVAL, name, Register(removed_hlc), canonical_id)
+    name_here = find_user_name(transaction, "canonical_id", canonical_id)
+    for access_key in [] if name_here is None else access_keys_of(name_here, transaction):
+        if access_key.created_hlc <= removed_hlc:
+            delete_key_rows(access_key, transaction)
+    return True
+
+
+def access_keys_of(user_name: str, transaction: Transaction) -> list[AccessKey]:
+    """All access keys of a user."""
+    prefix = access_key_attribute(user_name)
+    rows = transaction.scan(Table.USER_ATTRIBUTES, prefix, prefix_end(prefix), sys.maxsize)
+    found = [find_access_key(transaction, key[len(prefix) :].decode()) for key, _ in rows]
+    return [access_key for access_key in found if access_key is not None]
+
+
+def with_own_name(user: User, hlc: int, transaction: Transaction) -> User:
+    """The user with the name here. If another user has it, one of them is renamed."""
+    name_here = find_user_name(transaction, "canonical_id", user.canonical_id)
+    if name_here is not None:
+        return msgspec.structs.replace(user, name=name_here)
+    other = find_user(transaction, user.name)
+    if other is None:
+        return user
+    first, second = sorted((user, other), key=lambda each: (each.created_hlc, each.canonical_id))
+    renamed = _renamed(second)
+    put_register(transaction, Kind.USER_CLASH, user.name, Register(hlc, detail=renamed.name))
+    if second is user:
+        return renamed
+    changed_hlc = user_changed_hlc(transaction, other.name)
+    access_keys = access_keys_of(other.name, transaction)
+    remove_user(other, transaction)
+    forget_user(transaction, other.name)
+    put_register(transaction, Kind.USER, renamed.name, Register(changed_hlc))
+    _put(renamed, transaction)
+    for access_key in access_keys:
+        _put_access_key(access_key, renamed.name, transaction)
+    return first
+
+
+def _renamed(user: User) -> User:
+    """A user whose name belongs to another one."""
+    suffix = f"-{user.canonical_id[:_ID_LENGTH]}"
+    if user.iam is None:
+        return msgspec.structs.replace(user, name=user.name[:_NAME_LENGTH_MAX] + suffix)
+    own_name = user.iam.name[:_NAME_LENGTH_MAX] + suffix
+    name = name_below(user.name.partition("/")[0], own_name)
+    iam = msgspec.structs.replace(user.iam, name=own_name)
+    return msgspec.structs.replace(user, name=name, iam=iam)
+
+
+def _is_later(there: tuple[int, User | None], here: tuple[int, User | None]) -> bool:
+    """Whether a user was changed later there; removed, if it was at the same stamp."""
+    if there[0] != here[0]:
+        return there[0] > here[0]
+    if there[1] is None or here[1] is None:
+        return there[1] is None and here[1] is not None
+    return order_of(there[1]) > order_of(here[1])
+
+
+def _with_free_attributes(user: User, transaction: Transaction) -> User:
+    for attribute, value in attributes_of(user):
+        other_name = find_user_name(transaction, attribute, value)
+        if other_name in (None, user.name):
+            continue
+        assert other_name is not None, "it was compared"
+        other = find_user(transaction, other_name)
+        if attribute != "email" or other is None:
+            continue  # only the same user has the same drawn id
+        if (other.created_hlc, other.name) < (user.created_hlc, user.name):
+            return msgspec.structs.replace(user, email="")
+        delete_attributes(transaction, other)
+        _put(msgspec.structs.replace(other, email=""), transaction)
+    return user
+
+
+def _put(user: User, transaction: Transaction) -> None:
+    name = user.name.encode()
+    for attribute, value in attributes_of(user):
+        transaction.put(Table.USER_ATTRIBUTES, user_attribute_key(attribute, value), name)
+    transaction.put(Table.USERS, name, USER.encode(user))
+
+
+def merge_access_key(command: MergeAccessKey, hlc: int, transaction: Transaction) -> Outcome:
+    """Takes the access key, unless it was removed here since. Its user came before it; keys of a
+    removed user aren't kept, even if another user has the name.
+    """
+    if command.changed_hlc >= hlc:
+        return Conflicted()
+    access_key_id, access_key = command.access_key_id, command.access_key
+    existing = find_access_key(transaction, access_key_id)
+    if command.changed_hlc <= access_key_changed_hlc(transaction, access_key_id):
+        return Committed(hlc, existed=True)  # no id is drawn twice
+    register = Register(command.changed_hlc, access_key is None)
+    put_register(transaction, Kind.ACCESS_KEY, access_key_id, register)
+    if existing is not None:
+        delete_key_rows(existing, transaction)
+    if access_key is not None:
+        name = find_user_name(transaction, "canonical_id", command.canonical_id)
+        removed = changes_noted(transaction, Kind.USER_REMOVAL, access_key.user_name)
+        if name is not None and access_key.created_hlc > removed.get(command.canonical_id, 0):
+            _put_access_key(access_key, name, transaction)
+    return Committed(hlc)
+
+
+def delete_key_rows(access_key: AccessKey, transaction: Transaction) -> None:
+    """Removes the rows of an access key, but not its register."""
+    transaction.delete(Table.ACCESS_KEYS, access_key.access_key_id.encode())
+    attribute = access_key_attribute(access_key.user_name, access_key.access_key_id)
+    transaction.delete(Table.USER_ATTRIBUTES, attribute)
+
+
+def _put_access_key(access_key: AccessKey, user_name: str, transaction: Transaction) -> None:
+    """Gives an access key to a user who may have had another name."""
+    if user_name != access_key.user_name:
+        sealed_for = access_key.sealed_for or access_key.user_name
+        access_key = msgspec.structs.replace(access_key, user_name=user_name, sealed_for=sealed_for)
+    access_key_id = access_key.access_key_id
+    transaction.put(Table.ACCESS_KEYS, access_key_id.encode(), ACCESS_KEY.encode(access_key))
+    attribute = access_key_attribute(user_name, access_key_id)
+    transaction.put(Table.USER_ATTRIBUTES, attribute, user_name.encode())

@@ -1,0 +1,107 @@
+"""Translates between facts and the whole user records of cluster versions before 4. Pure.
+
+Whole records come from rows that have not been converted, from backups, and from regions that have
+not finished their upgrade. A whole record has one timestamp. It does not say which field its
+writer changed, so its other fields may be stale.
+
+A fact that is inferred from a whole record therefore ranks below every explicit write that the
+record's writer had not seen. To know what the writer had seen, each record that is sent carries a
+*receipt* for every explicit write. Receipts are entries of `inactive_access_key_ids` that match no
+key. Earlier releases keep them through their own changes and never display them.
+
+Root users have no such list. A whole record can disable any user, but it cannot enable a user that
+an explicit write has disabled.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from rucket.model.entities import Entity, EntityKey
+from rucket.state.entities import find_entity
+from rucket.state.users.user_facts import (
+    ATTACHED_POLICY,
+    BASELINE,
+    DISABLED,
+    DISPLAY_NAME,
+    EMAIL,
+    INACTIVE_KEY,
+    INLINE_POLICY,
+    PATH,
+    facts_in,
+)
+from rucket.state.users.user_rules import changed_hlc_of
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rucket.model.records import User
+    from rucket.ports.index import Snapshot
+
+_WITH_RECEIPTS: Final = frozenset(
+    kind.number for kind in (PATH, INLINE_POLICY, ATTACHED_POLICY, INACTIVE_KEY)
+)
+_RECEIPT: Final = re.compile(r"seen/([0-9]{1,5})/([0-9]{1,20})/(.*)", re.DOTALL)
+"""The kind, timestamp and name of a fact. No access key id contains a slash."""
+
+
+def with_receipts(user: User, facts: Sequence[Entity]) -> User:
+    """The record to send to another region, which may keep whole records."""
+    if user.iam is None:
+        return user
+    receipts = [
+        f"seen/{fact.key.kind}/{fact.hlc}/{fact.key.name}"
+        for fact in facts
+        if fact.hlc and fact.key.kind in _WITH_RECEIPTS
+    ]
+    entries = (*user.iam.inactive_access_key_ids, *receipts)
+    iam = msgspec.structs.replace(user.iam, inactive_access_key_ids=entries)
+    return msgspec.structs.replace(user, iam=iam)
+
+
+def without_receipts(user: User) -> tuple[User, dict[EntityKey, int]]:
+    """The record without its receipts, and the timestamp of each write that its writer had seen."""
+    if user.iam is None:
+        return user, {}
+    seen, key_ids = {}, []
+    for entry in user.iam.inactive_access_key_ids:
+        receipt = _RECEIPT.fullmatch(entry)
+        if receipt is None:
+            key_ids.append(entry)
+        elif int(receipt[1]) in _WITH_RECEIPTS:
+            seen[EntityKey(int(receipt[1]), user.canonical_id, receipt[3])] = int(receipt[2])
+    iam = msgspec.structs.replace(user.iam, inactive_access_key_ids=tuple(key_ids))
+    return msgspec.structs.replace(user, iam=iam), seen
+
+
+def inferred_facts(snapshot: Snapshot, record: User, changed_hlc: int) -> list[Entity]:
+    """The facts to merge for a whole record. There are none if a newer record was merged before.
+
+    The record's baseline makes the facts of earlier records obsolete, so a fact that the record
+    lacks needs no tombstone unless it was written explicitly.
+    """
+    user_id = record.canonical_id
+    record_hlc = max(changed_hlc, changed_hlc_of(record), record.created_hlc)
+    baseline = find_entity(snapshot, BASELINE.key(user_id))
+    if baseline is not None and baseline.hlc >= record_hlc:
+        return []
+    user, seen = without_receipts(record)
+    stated = facts_in(user)
+    facts = [Entity(BASELINE.key(user_id), BASELINE.codec.encode(True), record_hlc)]  # noqa: FBT003
+    profile = DISPLAY_NAME.key(user_id), EMAIL.key(user_id), DISABLED.key(user_id)
+    for key in dict.fromkeys((*stated, *seen, *profile)):
+        value, stored = stated.get(key), find_entity(snapshot, key)
+        stored_value, stored_hlc = (None, 0) if stored is None else (stored.value, stored.hlc)
+        if key in profile:
+            is_explicit = stored is not None and not stored.inferred_hlc
+            would_enable = key.kind == DISABLED.number and value is None and is_explicit
+            if value != stored_value and not would_enable:
+                facts.append(Entity(key, value, record_hlc, record_hlc))
+            continue
+        seen_hlc = min(seen.get(key, 0), record_hlc)
+        if value != stored_value or not 0 < seen_hlc <= stored_hlc:
+            facts.append(Entity(key, value, seen_hlc, record_hlc))
+    return facts

@@ -1,0 +1,482 @@
+"""The admin API, as JSON: under ``/_admin/v1`` users, access keys, permissions, replication of
+buckets and devices, under ``/_cluster`` the nodes of a cluster, under ``/_geo`` other regions
+(`rucket.wire.admin.geo`).
+
+The application has verified the signature and that it is the root user's before anything here
+runs; it hands over the whole, verified body. Errors are
+``{"error": {"code": …, "message": …}}``.
+"""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+import msgspec
+from starlette.applications import Starlette
+from starlette.responses import Response
+from starlette.routing import Route
+
+from rucket.model.client_address import is_within
+from rucket.model.errors import AccessDenied, InvalidArgument, MethodNotAllowed, S3Error
+from rucket.service.admin import (
+    bucket_administration,
+    cluster_administration,
+    device_administration,
+    job_administration,
+)
+from rucket.service.admin.node_safety import Check, check_nodes
+from rucket.service.admin.object_location import locate_object
+from rucket.service.admin.redundancy_survey import find_lost_objects
+from rucket.service.admin.upgrades import finish_upgrade, see_upgrade
+from rucket.service.bucket_replication.administration import see_replication, try_again
+from rucket.service.identity import user_administration
+from rucket.service.identity.user_administration import NewAccessKey, UserRequest, UserView
+from rucket.wire.admin.documents import JSON, decode_document, json_response
+from rucket.wire.admin.geo import GeoAdmin
+from rucket.wire.admin.policy_simulation import Simulation, simulate
+from rucket.wire.s3.protocol.error_document import message_of, status_of
+from rucket.wire.s3.protocol.operation import S3Response
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from ipaddress import IPv4Network, IPv6Network
+
+    from starlette.requests import Request
+
+    from rucket.ports.asgi import Message, Scope
+    from rucket.ports.cluster import NodeWork
+    from rucket.service.gateway import Gateway
+
+ADMIN_BUCKETS = frozenset({"_admin", "_cluster", "_geo"})
+"""The first segments of its paths: buckets to the S3 side, but none can have such a name."""
+
+REGION_STATUS_PATH = b"/_cluster/status"
+"""Answered from this node's own state: it has to work above all when the cluster doesn't answer."""
+
+BODY_SIZE_BYTES_MAX = 64 * 1024
+_PREFIX = "/_admin/v1"
+
+
+class _CreateUser(msgspec.Struct, forbid_unknown_fields=True):
+    name: str
+    display_name: str = ""
+    email: str = ""
+    canonical_id: str = ""
+    access_key_id: str = ""
+    secret_access_key: str = ""
+    create_access_key: bool = True
+
+
+class _UpdateUser(msgspec.Struct, forbid_unknown_fields=True):
+    display_name: str | None = None
+    email: str | None = None
+    disabled: bool | None = None
+
+
+class _GiveBucket(msgspec.Struct, forbid_unknown_fields=True):
+    user: str
+
+
+class _CreateAccessKey(msgspec.Struct, forbid_unknown_fields=True):
+    access_key_id: str = ""
+    secret_access_key: str = ""
+
+
+class _AddNode(msgspec.Struct, forbid_unknown_fields=True):
+    name: str
+    address: str
+    may_vote: bool = True
+    dry_run: bool = False
+
+
+class _Maintenance(msgspec.Struct, forbid_unknown_fields=True):
+    duration_s: float
+
+
+class _Switch(msgspec.Struct, forbid_unknown_fields=True):
+    paused: bool
+
+
+class _TryAgain(msgspec.Struct, forbid_unknown_fields=True):
+    all: bool = False
+
+
+class AdminApi:
+    """The admin API as a function from a request to a response."""
+
+    def __init__(self, gateway: Gateway) -> None:
+        self._gateway = gateway
+        self._application = Starlette(
+            routes=[
+                Route(f"{_PREFIX}/info", self._info, methods=["GET"]),
+                Route(REGION_STATUS_PATH.decode(), self._region, methods=["GET"]),
+                Route("/_cluster/nodes", self._nodes, methods=["GET", "POST"]),
+                Route("/_cluster/nodes/{name}", self._node, methods=["DELETE"]),
+                Route("/_cluster/nodes/{name}/maintenance", self._maintenance, methods=["POST"]),
+                Route("/_cluster/upgrade", self._upgrade, methods=["GET", "POST"]),
+                Route("/_cluster/rebalance", self._rebalance, methods=["GET", "POST"]),
+                Route("/_cluster/objects", self._object, methods=["GET"]),
+                Route("/_cluster/ok-to-stop", self._ok_to_stop, methods=["GET"]),
+                Route("/_cluster/safe-to-destroy", self._safe_to_destroy, methods=["GET"]),
+                Route("/_cluster/lost-objects", self._lost_objects, methods=["GET"]),
+                *GeoAdmin(gateway).routes(),
+                Route(f"{_PREFIX}/buckets", self._buckets, methods=["GET"]),
+                Route(f"{_PREFIX}/buckets/{{name}}/owner", self._give_bucket, methods=["PUT"]),
+                Route(f"{_PREFIX}/devices", self._devices, methods=["GET"]),
+                Route(f"{_PREFIX}/devices/{{number:int}}", self._device, methods=["DELETE"]),
+                Route(f"{_PREFIX}/devices/{{number:int}}/losses", self._losses, methods=["GET"]),
+                Route(f"{_PREFIX}/jobs", self._jobs, methods=["GET"]),
+                Route(f"{_PREFIX}/jobs/{{name}}", self._job, methods=["POST"]),
+                Route(f"{_PREFIX}/jobs/{{name}}/start", self._start_job, methods=["POST"]),
+                Route(f"{_PREFIX}/policy/simulate", self._simulate, methods=["POST"]),
+                Route(f"{_PREFIX}/replication/{{bucket}}", self._replication, methods=["GET"]),
+                Route(
+                    f"{_PREFIX}/replication/{{bucket}}/retry",
+                    self._retry_replication,
+                    methods=["POST"],
+                ),
+                Route(f"{_PREFIX}/users", self._users, methods=["GET", "POST"]),
+                Route(f"{_PREFIX}/users/{{name}}", self._user, methods=["GET", "PATCH", "DELETE"]),
+                Route(
+                    f"{_PREFIX}/users/{{name}}/access-keys",
+                    self._access_keys,
+                    methods=["GET", "POST"],
+                ),
+                Route(
+                    f"{_PREFIX}/users/{{name}}/access-keys/{{access_key_id}}",
+                    self._access_key,
+                    methods=["DELETE"],
+                ),
+            ],
+            exception_handlers={S3Error: _render_error, 404: _no_such_path, 405: _wrong_method},
+        )
+
+    async def answer(self, scope: Scope, body: bytes) -> S3Response:
+        """Carries out one request of the root user."""
+        exchange = _InProcessCall(body)
+        await self._application(dict(scope), exchange.receive, exchange.send)
+        return exchange.response
+
+    async def _info(self, _request: Request) -> Response:
+        settings = self._gateway.settings
+        started_at = datetime.fromtimestamp(settings.started_at_ms / 1000, UTC)
+        return json_response(
+            {
+                "version": settings.version,
+                "region": settings.region,
+                "node_id": settings.node_id,
+                "started_at": started_at.isoformat(timespec="milliseconds"),
+            }
+        )
+
+    async def _region(self, _request: Request) -> Response:
+        return json_response(await cluster_administration.see_cluster(self._gateway))
+
+    async def _nodes(self, request: Request) -> Response:
+        if request.method == "GET":
+            nodes = await cluster_administration.list_nodes(self._gateway)
+            placement = cluster_administration.see_placement(self._gateway)
+            named = [{**msgspec.structs.asdict(node), "left": _named(node.work)} for node in nodes]
+            return json_response({"nodes": named, "placement": placement})
+        wanted = decode_document(await request.body(), _AddNode)
+        change = await cluster_administration.add_node(
+            self._gateway,
+            wanted.name,
+            wanted.address,
+            may_vote=wanted.may_vote,
+            is_planned=wanted.dry_run,
+        )
+        return json_response(change, status=200 if wanted.dry_run else 201)
+
+    async def _node(self, request: Request) -> Response:
+        change = await cluster_administration.remove_node(
+            self._gateway,
+            request.path_params["name"],
+            is_lost=_flag(request, "force"),
+            is_planned=_flag(request, "dry_run"),
+        )
+        return json_response(change)
+
+    async def _upgrade(self, request: Request) -> Response:
+        """The upgrade to this release, which a POST finishes."""
+        ask = see_upgrade if request.method == "GET" else finish_upgrade
+        return json_response(await ask(self._gateway))
+
+    async def _maintenance(self, request: Request) -> Response:
+        name = request.path_params["name"]
+        wanted = decode_document(await request.body(), _Maintenance)
+        until_ms = await cluster_administration.announce_maintenance(
+            self._gateway, name, wanted.duration_s
+        )
+        return json_response({"name": name, "maintenance_until_ms": until_ms})
+
+    async def _object(self, request: Request) -> Response:
+        """The location of an object. Its key may be any text, and so is a parameter."""
+        query = request.query_params
+        if not (query.get("bucket") and query.get("key")):
+            raise InvalidArgument("Name a bucket and a key.")
+        location = await locate_object(
+            self._gateway, query["bucket"], query["key"], query.get("version_id")
+        )
+        return json_response(location)
+
+    async def _rebalance(self, request: Request) -> Response:
+        if request.method == "GET":
+            seen = await cluster_administration.see_rebalance(self._gateway)
+        else:
+            wanted = decode_document(await request.body(), _Switch)
+            seen = await cluster_administration.pause_rebalance(
+                self._gateway, is_paused=wanted.paused
+            )
+        left = {
+            name: _named(work, is_counting=name in seen.counting)
+            for name, work in seen.nodes.items()
+        }
+        return json_response({**msgspec.structs.asdict(seen), "left": left})
+
+    async def _ok_to_stop(self, request: Request) -> Response:
+        return await self._check_nodes(request, Check.STOP)
+
+    async def _safe_to_destroy(self, request: Request) -> Response:
+        check = Check.DESTROY_STRICTLY if _flag(request, "strict") else Check.DESTROY
+        return await self._check_nodes(request, check)
+
+    async def _check_nodes(self, request: Request, check: Check) -> Response:
+        cluster_administration.cluster_of(self._gateway)
+        names = ",".join(request.query_params.getlist("nodes")).split(",")
+        if not all(names):
+            raise InvalidArgument("Name the nodes to check, for example ?nodes=node-1,node-2.")
+        return json_response(await check_nodes(self._gateway, names, check))
+
+    async def _lost_objects(self, request: Request) -> Response:
+        cluster_administration.cluster_of(self._gateway)
+        try:
+            start = bytes.fromhex(request.query_params.get("after", ""))
+        except ValueError as error:
+            raise InvalidArgument("Set `after` to the `next` of the previous page.") from error
+        return json_response(await find_lost_objects(self._gateway, start))
+
+    async def _buckets(self, request: Request) -> Response:
+        buckets, after = bucket_administration.list_buckets(
+            self._gateway, request.query_params.get("after", "")
+        )
+        return json_response({"buckets": buckets, "next": after})
+
+    async def _give_bucket(self, request: Request) -> Response:
+        wanted = decode_document(await request.body(), _GiveBucket)
+        name = request.path_params["name"]
+        return json_response(
+            await bucket_administration.give_bucket(self._gateway, name, wanted.user)
+        )
+
+    async def _devices(self, _request: Request) -> Response:
+        return json_response({"devices": await device_administration.list_devices(self._gateway)})
+
+    async def _device(self, request: Request) -> Response:
+        await device_administration.forget_device(self._gateway, request.path_params["number"])
+        return Response(status_code=204)
+
+    async def _losses(self, request: Request) -> Response:
+        losses = await device_administration.find_losses(
+            self._gateway, request.path_params["number"], request.query_params.get("after", "")
+        )
+        if losses is None:
+            return json_response({"objects": [], "next": "", "others_have_copies": True})
+        return json_response(
+            {"objects": losses.objects, "next": losses.next, "others_have_copies": False}
+        )
+
+    async def _jobs(self, _request: Request) -> Response:
+        return json_response(await job_administration.list_jobs(self._gateway))
+
+    async def _job(self, request: Request) -> Response:
+        wanted = decode_document(await request.body(), _Switch)
+        name = request.path_params["name"]
+        return json_response(
+            await job_administration.switch_job(self._gateway, name, is_paused=wanted.paused)
+        )
+
+    async def _start_job(self, request: Request) -> Response:
+        await job_administration.run_job(self._gateway, request.path_params["name"])
+        return Response(status_code=202)
+
+    async def _simulate(self, request: Request) -> Response:
+        return json_response(
+            simulate(self._gateway, decode_document(await request.body(), Simulation))
+        )
+
+    async def _replication(self, request: Request) -> Response:
+        return json_response(
+            {"targets": see_replication(self._gateway, request.path_params["bucket"])}
+        )
+
+    async def _retry_replication(self, request: Request) -> Response:
+        wanted = decode_document(await request.body() or b"{}", _TryAgain)
+        bucket = request.path_params["bucket"]
+        targets = await try_again(self._gateway, bucket, compares_all=wanted.all)
+        return json_response({"targets": targets})
+
+    async def _users(self, request: Request) -> Response:
+        if request.method == "POST":
+            return await self._create_user(request)
+        views = await user_administration.list_users(self._gateway)
+        return json_response({"users": [_user_object(view) for view in views]})
+
+    async def _create_user(self, request: Request) -> Response:
+        wanted = decode_document(await request.body(), _CreateUser)
+        access_key: NewAccessKey | None = None
+        if wanted.create_access_key:
+            access_key = user_administration.new_access_key(
+                self._gateway, wanted.access_key_id, wanted.secret_access_key
+            )
+        elif wanted.access_key_id or wanted.secret_access_key:
+            raise InvalidArgument("An access key is given, but create_access_key is false.")
+        view = await user_administration.create_user(
+            self._gateway,
+            UserRequest(wanted.name, wanted.canonical_id, wanted.display_name, wanted.email),
+            access_key,
+        )
+        return json_response({**_user_object(view), **_access_key_object(access_key)}, status=201)
+
+    async def _user(self, request: Request) -> Response:
+        name = request.path_params["name"]
+        if request.method == "DELETE":
+            await user_administration.delete_user(self._gateway, name)
+            return Response(status_code=204)
+        if request.method == "PATCH":
+            wanted = decode_document(await request.body(), _UpdateUser)
+            view = await user_administration.update_user(
+                self._gateway,
+                name,
+                wanted.display_name,
+                wanted.email,
+                is_disabled=wanted.disabled,
+            )
+            return json_response(_user_object(view))
+        return json_response(_user_object(user_administration.get_user(self._gateway, name)))
+
+    async def _access_keys(self, request: Request) -> Response:
+        name = request.path_params["name"]
+        if request.method == "POST":
+            wanted = decode_document(await request.body() or b"{}", _CreateAccessKey)
+            access_key = user_administration.new_access_key(
+                self._gateway, wanted.access_key_id, wanted.secret_access_key
+            )
+            await user_administration.create_access_key(self._gateway, name, access_key)
+            return json_response(_access_key_object(access_key), status=201)
+        view = user_administration.get_user(self._gateway, name)
+        return json_response({"access_keys": _user_object(view)["access_keys"]})
+
+    async def _access_key(self, request: Request) -> Response:
+        await user_administration.delete_access_key(
+            self._gateway, request.path_params["name"], request.path_params["access_key_id"]
+        )
+        return Response(status_code=204)
+
+
+def require_network(remote: str, networks: Sequence[IPv4Network | IPv6Network]) -> None:
+    """Refuses a client outside of `networks`, if there are any. It comes before authentication, so
+    that keys can't be tried from there.
+
+    Args:
+        remote: the client's host and port.
+
+    Raises:
+        AccessDenied: it is outside, or has no address.
+    """
+    if not networks:
+        return
+    host = remote.rpartition(":")[0]
+    if is_within(host, networks):
+        return
+    raise AccessDenied(
+        f"The admin API doesn't answer {host}: ask from one of server.admin_networks, or add this "
+        "address there."
+    )
+
+
+def error_response(error: S3Error) -> S3Response:
+    """How the admin API says that something is wrong."""
+    return S3Response(
+        status=status_of(error), headers=[("content-type", JSON)], body=_error_body(error)
+    )
+
+
+class _InProcessCall:
+    """A request to the router of the admin API, and its response."""
+
+    def __init__(self, body: bytes) -> None:
+        self._body = body
+        self.response = S3Response(status=500)
+
+    async def receive(self) -> Message:
+        body, self._body = self._body, b""
+        return {"type": "http.request", "body": body, "more_body": False}
+
+    async def send(self, message: Message) -> None:
+        if message["type"] == "http.response.start":
+            self.response.status = message["status"]
+            self.response.headers = [
+                (name.decode("latin-1"), value.decode("latin-1"))
+                for name, value in message["headers"]
+            ]
+        else:
+            assert isinstance(self.response.body, bytes)
+            self.response.body += message.get("body", b"")
+
+
+def _flag(request: Request, name: str) -> bool:
+    text = request.query_params.get(name, "false")
+    if text not in ("true", "false"):
+        raise InvalidArgument(f"{name} is {text!r}; it has to be true or false.")
+    return text == "true"
+
+
+def _user_object(view: UserView) -> dict[str, object]:
+    return {
+        "name": view.name,
+        "canonical_id": view.canonical_id,
+        "account_id": view.account_id,
+        "display_name": view.display_name,
+        "email": view.email,
+        "source": "config" if view.is_configured else "api",
+        "disabled": view.is_disabled,
+        "access_keys": [{"access_key_id": key} for key in view.access_key_ids],
+    }
+
+
+def _named(work: NodeWork | None, *, is_counting: bool = False) -> dict[str, int | None] | None:
+    """The backlog of a node, with names, beside the bare numbers of `work` and `nodes`."""
+    if work is None:
+        return None
+    is_unknown = is_counting and not work.missing_blobs
+    unknown = {"missing_blobs": None, "missing_bytes": None} if is_unknown else {}
+    return msgspec.structs.asdict(work) | unknown
+
+
+def _access_key_object(access_key: NewAccessKey | None) -> dict[str, str]:
+    if access_key is None:
+        return {}
+    return {
+        "access_key_id": access_key.access_key_id,
+        "secret_access_key": access_key.secret_access_key,
+    }
+
+
+def _error_body(error: S3Error) -> bytes:
+    return msgspec.json.encode({"error": {"code": error.code, "message": message_of(error)}})
+
+
+async def _render_error(_request: Request, error: Exception) -> Response:
+    assert isinstance(error, S3Error)
+    return Response(_error_body(error), status_code=status_of(error), media_type=JSON)
+
+
+async def _no_such_path(_request: Request, _error: Exception) -> Response:
+    body = {"error": {"code": "NoSuchPath", "message": "There is nothing at this path."}}
+    return json_response(body, status=404)
+
+
+async def _wrong_method(request: Request, _error: Exception) -> Response:
+    return await _render_error(request, MethodNotAllowed())

@@ -1,0 +1,68 @@
+"""The part of the admin API about replicating regions, as JSON under ``/_geo``."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import msgspec
+from starlette.routing import Route
+
+from rucket.service.geo import bucket_placement, conflicts, joining, status
+from rucket.wire.admin.documents import decode_document, json_response
+
+if TYPE_CHECKING:
+    from starlette.requests import Request
+    from starlette.responses import Response
+
+    from rucket.service.gateway import Gateway
+
+
+class _Join(msgspec.Struct, forbid_unknown_fields=True):
+    dry_run: bool = False
+
+
+class _Restore(msgspec.Struct, forbid_unknown_fields=True):
+    bucket: str
+    key: str
+    id: str
+
+
+class GeoAdmin:
+    """The requests."""
+
+    def __init__(self, gateway: Gateway) -> None:
+        self._gateway = gateway
+
+    def routes(self) -> list[Route]:
+        """The routes of these requests."""
+        return [
+            Route("/_geo/status", self._status, methods=["GET"]),
+            Route("/_geo/join", self._join, methods=["POST"]),
+            Route("/_geo/conflicts", self._conflicts, methods=["GET"]),
+            Route("/_geo/conflicts/restore", self._restore, methods=["POST"]),
+            Route("/_geo/buckets/{name}", self._bucket, methods=["GET", "PUT"]),
+        ]
+
+    async def _status(self, _request: Request) -> Response:
+        return json_response(await status.view_regions(self._gateway))
+
+    async def _join(self, request: Request) -> Response:
+        wanted = decode_document(await request.body() or b"{}", _Join)
+        return json_response(await joining.join(self._gateway, is_planned=wanted.dry_run))
+
+    async def _conflicts(self, request: Request) -> Response:
+        parameters = request.query_params
+        bucket, after = parameters.get("bucket", ""), parameters.get("after", "")
+        return json_response(conflicts.list_conflicts(self._gateway, bucket, after))
+
+    async def _bucket(self, request: Request) -> Response:
+        name = request.path_params["name"]
+        if request.method == "PUT":
+            wanted = decode_document(await request.body(), bucket_placement.PlacementChange)
+            await bucket_placement.place_bucket(self._gateway, name, wanted)
+        return json_response(bucket_placement.view_placement(self._gateway, name))
+
+    async def _restore(self, request: Request) -> Response:
+        wanted = decode_document(await request.body(), _Restore)
+        await conflicts.restore_conflict(self._gateway, wanted.bucket, wanted.key, wanted.id)
+        return json_response({})

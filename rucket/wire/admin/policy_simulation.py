@@ -1,0 +1,151 @@
+"""Simulates the authorisation of a request, by the evaluator that decides on real ones, with
+conditions as they would be.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from typing import TYPE_CHECKING
+from urllib.parse import urlencode
+
+import msgspec
+
+from rucket.model.configurations import POLICY
+from rucket.model.errors import InvalidArgument, NoSuchUser
+from rucket.model.version_ids import parse_version_id
+from rucket.service.authorization.actions import ACTIONS, ACTIONS_WITHOUT_VERSION, OBJECT_ACTIONS
+from rucket.service.authorization.bucket_policy import check_policy
+from rucket.service.authorization.decision import Decision, decide
+from rucket.service.authorization.requester import ANONYMOUS
+from rucket.service.identity.users import find_requester
+from rucket.service.s3.buckets import existing_bucket
+from rucket.state.object_versions import find_version
+from rucket.state.rows import find_object
+from rucket.wire.http.request_target import parse_query
+from rucket.wire.http.timestamps import format_basic
+from rucket.wire.s3.protocol.body import NO_BODY
+from rucket.wire.s3.protocol.operation import S3Request
+from rucket.wire.s3.protocol.request_conditions import access_of
+
+if TYPE_CHECKING:
+    from rucket.model.records import BucketInfo, ObjectMetadata
+    from rucket.ports.index import Snapshot
+    from rucket.service.gateway import Gateway
+
+
+class Simulation(msgspec.Struct, forbid_unknown_fields=True):
+    """A simulated request.
+
+    Attributes:
+        user: the requester; empty for an anonymous one.
+        headers, query: further ones of the request, for conditions on them.
+        policy: a document that takes the place of the bucket's; None for its own.
+    """
+
+    action: str
+    bucket: str
+    key: str = ""
+    version_id: str = ""
+    user: str = ""
+    source_ip: str = "127.0.0.1"
+    secure_transport: bool = True
+    headers: dict[str, str] = {}
+    query: dict[str, str] = {}
+    policy: str | None = None
+
+
+def simulate(gateway: Gateway, wanted: Simulation) -> dict[str, object]:
+    """The decision, and its reason.
+
+    Raises:
+        InvalidArgument, NoSuchBucket, NoSuchUser, MalformedPolicy: the simulated request isn't
+            valid.
+    """
+    names = {action.lower(): action for action in ACTIONS}
+    action = names.get(wanted.action.lower())
+    if action is None:
+        raise InvalidArgument(
+            f"{wanted.action} is no action on a bucket or an object, as s3:GetObject is."
+        )
+    if (action in OBJECT_ACTIONS) != bool(wanted.key):
+        about = "an object: name its key" if action in OBJECT_ACTIONS else "a bucket: name no key"
+        raise InvalidArgument(f"{action} is about {about}.")
+    request = _request(gateway, wanted)
+    access = access_of(request, action)
+    with gateway.index.snapshot() as snapshot:
+        bucket = existing_bucket(snapshot, wanted.bucket)
+        metadata = None
+        is_about_version = action in OBJECT_ACTIONS - ACTIONS_WITHOUT_VERSION
+        if is_about_version:
+            metadata = _find_object(snapshot, bucket, wanted)
+    if wanted.policy is not None:
+        document = wanted.policy.encode()
+        check_policy(document, bucket.name)
+        configurations = {**bucket.configurations, POLICY: document}
+        bucket = msgspec.structs.replace(bucket, configurations=configurations)
+    answer = _explain(decide(access, bucket, metadata))
+    if is_about_version:
+        answer["object_exists"] = metadata is not None
+    return answer
+
+
+def _request(gateway: Gateway, wanted: Simulation) -> S3Request:
+    """The request, signed by its header at this moment."""
+    now_ms = gateway.clock.wall_ms()
+    requester, headers = ANONYMOUS, {}
+    if wanted.user:
+        found = find_requester(gateway, wanted.user)
+        if found is None:
+            raise NoSuchUser
+        requester = found
+        headers = {"authorization": "AWS4-HMAC-SHA256", "x-amz-date": format_basic(now_ms)}
+    try:
+        address = ipaddress.ip_address(wanted.source_ip)
+    except ValueError as error:
+        raise InvalidArgument(f"{wanted.source_ip} is no IP address.") from error
+    return S3Request(
+        method="PUT" if wanted.action.lower() == "s3:putobject" else "",
+        bucket=wanted.bucket,
+        key=wanted.key or None,
+        query=parse_query(urlencode(wanted.query).encode()),
+        headers=headers | {name.lower(): value for name, value in wanted.headers.items()},
+        requester=requester,
+        body=NO_BODY,
+        raw_path="",
+        scheme="https" if wanted.secure_transport else "http",
+        host="",
+        request_id="",
+        remote=f"[{address}]:0",
+        received_ms=now_ms,
+        tls_version="TLSv1.3" if wanted.secure_transport else "",
+    )
+
+
+def _find_object(
+    snapshot: Snapshot, bucket: BucketInfo, wanted: Simulation
+) -> ObjectMetadata | None:
+    if not wanted.version_id:
+        return find_object(snapshot, bucket.bucket_id, wanted.key)
+    version = parse_version_id(wanted.version_id)
+    found = find_version(snapshot, bucket.bucket_id, wanted.key, version)
+    return None if found is None else found[0]
+
+
+def _explain(decision: Decision) -> dict[str, object]:
+    answer: dict[str, object] = {
+        "allowed": decision.is_allowed,
+        "decided_by": decision.reason.name.lower(),
+        "reason": decision.reason.value,
+    }
+    if (statement := decision.statement) is not None:
+        answer["statement"] = {
+            "number": statement.number,
+            "sid": statement.sid,
+            "effect": statement.effect.value,
+        }
+    if (grant := decision.grant) is not None:
+        answer["grant"] = {
+            "permission": grant.permission,
+            "grantee": grant.grantee_id or grant.group,
+        }
+    return answer

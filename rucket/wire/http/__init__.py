@@ -1,0 +1,1 @@
+"""HTTP syntax that all APIs share: request targets, headers, percent-encoding and timestamps."""

@@ -1,0 +1,1 @@
+"""The HTTP services that other nodes and other regions call."""

@@ -1,0 +1,199 @@
+"""The service by which replicating regions send each other their changes.
+
+Its messages are in `rucket.model.region_messages`; its client is `rucket.net.region_client`, and
+`rucket.service.geo` applies the changes. Every client has shown a certificate of the deployment.
+"""
+
+from __future__ import annotations
+
+import re
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Final
+from urllib.parse import unquote
+
+from rucket.model.errors import (
+    CommitUnknownError,
+    CorruptionError,
+    OperatingError,
+    OverloadedError,
+    RegionRefusesError,
+    StorageFullError,
+    UnknownFormatError,
+)
+from rucket.model.key_messages import FORWARDED_TLS_HEADER, ConditionalWrite, KeyRequest
+from rucket.model.region_messages import (
+    FORWARDED_BUCKET_PARAMETER,
+    FORWARDED_HEADER,
+    FORWARDED_SCHEME_HEADER,
+    MESSAGE_SIZE_BYTES_MAX,
+    PATH,
+    PIECE_SIZE_BYTES_MAX,
+    PROTOCOL_VERSION,
+    Batch,
+    Greeting,
+    MalformedMessageError,
+    UploadRequest,
+    decode_message,
+    decode_piece,
+    encode_message,
+)
+from rucket.ports.asgi import FORWARDED_BUCKET, IS_FORWARDED, IS_ONE_TOO_MANY, TLS_VERSION
+from rucket.service.bucket_replication.status import replicated_from_here
+from rucket.service.geo.coordination import coordinator_of
+from rucket.service.geo.incoming import HEARD_PREFIX, IncomingChanges
+from rucket.service.geo.uploads import open_upload, take_piece
+from rucket.service.geo.watermarks import told_from_here
+from rucket.state.cluster_version import cluster_version
+from rucket.state.rules.bucket_merging import joined_as
+from rucket.state.rules.stream_rules import stream_position
+
+if TYPE_CHECKING:
+    from rucket.ports.asgi import Application, Receive, Scope, Send
+    from rucket.service.gateway import Gateway
+
+IN_MEMORY_BYTES_MAX: Final = 256 * 1024 * 1024
+IDLE_S_MAX: Final = 60.0
+
+_FORWARDED: Final = FORWARDED_HEADER.encode()
+_FORWARDED_SCHEME: Final = FORWARDED_SCHEME_HEADER.encode()
+_FORWARDED_TLS: Final = FORWARDED_TLS_HEADER.encode()
+_ID = "[0-9a-f]{32}"
+_PIECE = re.compile(rf"/uploads/([0-9a-f]{{48}})/({_ID})/([0-9]{{1,5}})")
+
+
+class _RefusedError(Exception):
+    """A request that is refused with a status and a reason."""
+
+    def __init__(self, status: HTTPStatus, reason: str) -> None:
+        super().__init__(reason)
+        self.status = status
+
+
+class RegionsApp:
+    """The ASGI application.
+
+    Args:
+        s3: answers clients' requests that another region hands on.
+    """
+
+    def __init__(self, gateway: Gateway, s3: Application) -> None:
+        self._gateway = gateway
+        self._s3 = s3
+        self._hearing = IncomingChanges(gateway)
+        self._coordinator = coordinator_of(gateway)
+        self._held_bytes = 0
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Answers a request."""
+        headers = dict(scope["headers"])
+        if _FORWARDED in headers:
+            forwarded = headers[_FORWARDED].decode("latin-1")
+            remote, has_bucket, bucket = forwarded.partition(FORWARDED_BUCKET_PARAMETER)
+            host, _, port = remote.rpartition(":")
+            scheme = headers.get(_FORWARDED_SCHEME, b"http").decode("latin-1")
+            client = (host, int(port) if port.isdigit() else 0)
+            scope = {**scope, "client": client, "scheme": scheme, IS_FORWARDED: True}
+            if has_bucket:
+                scope[FORWARDED_BUCKET] = unquote(bucket)
+            if _FORWARDED_TLS in headers:
+                scope[TLS_VERSION] = headers[_FORWARDED_TLS].decode("latin-1")
+            await self._s3(scope, receive, send)
+            return
+        try:
+            status, body = HTTPStatus.OK, await self._answer(scope, receive)
+        except _RefusedError as error:
+            status, body = error.status, str(error).encode()
+        except MalformedMessageError as error:
+            status, body = HTTPStatus.BAD_REQUEST, str(error).encode()
+        except RegionRefusesError as error:
+            status, body = HTTPStatus.CONFLICT, str(error).encode()
+        except StorageFullError as error:
+            status, body = HTTPStatus.INSUFFICIENT_STORAGE, str(error).encode()
+        except (CorruptionError, UnknownFormatError) as error:
+            status, body = HTTPStatus.INTERNAL_SERVER_ERROR, str(error).encode()
+        except (CommitUnknownError, OverloadedError, OperatingError) as error:
+            status, body = HTTPStatus.SERVICE_UNAVAILABLE, str(error).encode()
+        start = {
+            "type": "http.response.start",
+            "status": status,
+            "headers": [(b"content-length", b"%d" % len(body))],
+            "body": body,
+        }
+        await send(start)
+
+    async def _answer(self, scope: Scope, receive: Receive) -> bytes:
+        if scope[IS_ONE_TOO_MANY]:
+            raise _RefusedError(HTTPStatus.SERVICE_UNAVAILABLE, "too many connections")
+        path = scope["raw_path"].decode("latin-1").removeprefix(PATH)
+        match scope["method"], path:
+            case "GET", "":
+                return encode_message(self._greeting(scope["query_string"].decode("latin-1")))
+            case "POST", "/changes":
+                batch = decode_message(await self._read(scope, receive), Batch)
+                self._check_joined()
+                return encode_message(await self._hearing.hear(batch))
+            case "POST", "/uploads":
+                request = decode_message(await self._read(scope, receive), UploadRequest)
+                self._check_joined()
+                return encode_message(await open_upload(self._gateway, request))
+            case "POST", "/keys" if self._coordinator is not None:
+                keys = decode_message(await self._read(scope, receive), KeyRequest)
+                self._check_joined()
+                return encode_message(await self._coordinator.keys.respond(keys))
+            case "POST", "/writes" if self._coordinator is not None:
+                write = decode_message(await self._read(scope, receive), ConditionalWrite)
+                self._check_joined()
+                return encode_message(await self._coordinator.decisions.respond(write))
+            case "PUT", _ if found := _PIECE.fullmatch(path):
+                data = decode_piece(await self._read(scope, receive))
+                name, upload_id, number = found.groups()
+                place = name, bytes.fromhex(upload_id), int(number)
+                if not await take_piece(self._gateway, *place, data):
+                    raise _RefusedError(HTTPStatus.NOT_FOUND, "there is no such upload")
+                return b""
+            case _:
+                raise _RefusedError(HTTPStatus.NOT_FOUND, "there is no such request")
+
+    def _greeting(self, region: str) -> Greeting:
+        with self._gateway.index.snapshot() as snapshot:
+            joined = joined_as(snapshot)
+            heard = stream_position(snapshot, HEARD_PREFIX + region) if region else None
+            told = told_from_here(snapshot, self._gateway.settings.other_regions)
+            replicated = replicated_from_here(snapshot)
+            version = cluster_version(snapshot)
+        wall_ms = self._gateway.clock.wall_ms()
+        own_name = self._gateway.settings.region
+        return Greeting(
+            PROTOCOL_VERSION, own_name, joined, wall_ms, heard, told, replicated, version
+        )
+
+    def _check_joined(self) -> None:
+        if not self._gateway.index.read(joined_as):
+            raise RegionRefusesError("it hasn't joined: run rucket geo join there")
+
+    async def _read(self, scope: Scope, receive: Receive) -> bytearray:
+        """The body, if there is room for it."""
+        text = next((value for name, value in scope["headers"] if name == b"content-length"), b"")
+        size_bytes = int(text) if bytes(text).isdigit() else -1
+        if not 0 <= size_bytes <= max(MESSAGE_SIZE_BYTES_MAX, PIECE_SIZE_BYTES_MAX) + 16:
+            raise _RefusedError(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, "that is too much at once")
+        if self._held_bytes and self._held_bytes + size_bytes > IN_MEMORY_BYTES_MAX:
+            raise _RefusedError(HTTPStatus.SERVICE_UNAVAILABLE, "too much comes in at once")
+        self._held_bytes += size_bytes
+        try:
+            body = bytearray()
+            is_last = False
+            while not is_last:
+                try:
+                    message = await self._gateway.tasks.within(IDLE_S_MAX, receive())
+                except TimeoutError as error:
+                    raise _RefusedError(
+                        HTTPStatus.REQUEST_TIMEOUT, "nothing more has come"
+                    ) from error
+                if message["type"] != "http.request":
+                    raise _RefusedError(HTTPStatus.BAD_REQUEST, "the body broke off")
+                body += message["body"]
+                is_last = not message["more_body"]
+            return body
+        finally:
+            self._held_bytes -= size_bytes

@@ -1,0 +1,415 @@
+"""The service by which the nodes of a cluster keep copies of each other's blobs.
+
+Its messages are in `rucket.model.copy_messages`, its client is `rucket.net.replica_client`.
+
+::
+
+    PUT ── piece ── written off the loop ── piece ── … ── CRC32C fits? ── synced ──> 200
+              └── broken off, damaged, no room ──> nothing is left of it
+
+Every client has shown a certificate of the cluster. Its requests are bounded all the same. The
+service asks no other node for anything, so that two nodes never wait for each other.
+"""
+
+from __future__ import annotations
+
+import re
+from contextlib import closing
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Final, TypeVar
+
+import msgspec
+
+from rucket import removal
+from rucket.model.copy_messages import (
+    BATCH_SIZE_BYTES_MAX,
+    CRC,
+    CRC_HEADER,
+    HEAD_SIZE_BYTES,
+    IDS_PER_REQUEST_MAX,
+    NUMBER,
+    PATH,
+    READ_SIZE_BYTES_MAX,
+    ROOM,
+    WORK,
+    MalformedMessageError,
+    decode_batch,
+    decode_ids,
+    encode_sizes,
+)
+from rucket.model.crc32c import crc32c
+from rucket.model.errors import (
+    CorruptionError,
+    DeviceError,
+    LogPositionLostError,
+    OperatingError,
+    StorageFullError,
+    UnknownFormatError,
+)
+from rucket.model.names import ID_SIZE_BYTES, BlobId
+from rucket.ports.asgi import IS_ONE_TOO_MANY
+from rucket.ports.cluster import NodeReport
+from rucket.ports.copies import BlobHead, Room
+from rucket.service.blocking_work import BlockingWork, clean_up
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Sequence
+
+    from rucket.ports.asgi import HeaderPairs, Receive, Scope, Send
+    from rucket.ports.blobs import BlobWriter
+    from rucket.ports.copies import CopyStore
+    from rucket.ports.jobs import JobStatus
+    from rucket.ports.log import LogEntry
+    from rucket.ports.tasks import Tasks
+
+T = TypeVar("T")
+
+BLOB_SIZE_BYTES_MAX: Final = 6 * 1024**3
+"""More than the largest body, encrypted, takes."""
+
+BATCH_MEMORY_BYTES_MAX: Final = 8 * BATCH_SIZE_BYTES_MAX
+IDLE_S_MAX: Final = 60 * 60.0
+"""A node passes on its client's bytes, which may be as slow as `server.body_idle_timeout_s` allows.
+If the node fails, it or its system breaks the connection off.
+"""
+
+SMALL_IDLE_S_MAX: Final = 10.0
+"""For small messages, which are sent at once."""
+
+_RANGE = re.compile(rb"bytes=(\d{1,15})-(\d{1,15})")
+_LOG = re.compile(r"/log/(\d{1,19})")
+_ID = re.compile(rb"[0-9a-f]{%d}" % (2 * ID_SIZE_BYTES))
+
+
+class _RefusedError(Exception):
+    """A request that is refused with a status and a reason."""
+
+    def __init__(self, status: HTTPStatus, reason: str) -> None:
+        super().__init__(reason)
+        self.status = status
+
+
+def _no_log(after: int) -> Sequence[LogEntry]:
+    raise LogPositionLostError(after, after + 1)
+
+
+async def _permit_all(blob_ids: Sequence[BlobId]) -> removal.Permit:
+    return removal.permit_peer_request(None, blob_ids)
+
+
+class CopiesApp:
+    """The ASGI application.
+
+    Args:
+        store: the blobs of this node alone.
+        tasks: with threads of their own: those of requests wait for other nodes, which may be
+            waiting for us.
+        floor_hlc: the read floor of this node. Blocks.
+        report: the report of this node, which includes its backlog. Blocks.
+        room: how full its devices are. Blocks.
+        log: the records of its log behind one. Blocks, and raises LogPositionLostError where they
+            aren't here.
+        jobs: how its background jobs are. Blocks.
+        permit_deletion: decides which of the blobs in a delete request are deleted.
+    """
+
+    def __init__(
+        self,
+        store: CopyStore,
+        tasks: Tasks,
+        floor_hlc: Callable[[], int],
+        report: Callable[[], NodeReport] = NodeReport,
+        room: Callable[[], Room] = lambda: Room(0, 0),
+        log: Callable[[int], Sequence[LogEntry]] = _no_log,
+        jobs: Callable[[], tuple[JobStatus, ...]] = tuple,
+        permit_deletion: Callable[[Sequence[BlobId]], Awaitable[removal.Permit]] = _permit_all,
+    ) -> None:
+        self._store = store
+        self._tasks = tasks
+        self._floor_hlc = floor_hlc
+        self._report = report
+        self._room = room
+        self._log = log
+        self._jobs = jobs
+        self._permit_deletion = permit_deletion
+        self._batch_bytes = 0
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Answers a request."""
+        headers: HeaderPairs = []
+        try:
+            status, headers, body = await self._answer(scope, receive)
+        except _RefusedError as error:
+            status, body = error.status, str(error).encode()
+        except MalformedMessageError as error:
+            status, body = HTTPStatus.BAD_REQUEST, str(error).encode()
+        except FileNotFoundError:
+            status, body = HTTPStatus.NOT_FOUND, b"there is no such blob"
+        except LogPositionLostError as error:
+            status, body = HTTPStatus.NOT_FOUND, str(error).encode()
+        except StorageFullError as error:
+            status, body = HTTPStatus.INSUFFICIENT_STORAGE, str(error).encode()
+        except (CorruptionError, UnknownFormatError) as error:
+            status, body = HTTPStatus.INTERNAL_SERVER_ERROR, str(error).encode()
+        except OperatingError as error:
+            status, body = HTTPStatus.SERVICE_UNAVAILABLE, str(error).encode()
+        headers.append((b"content-length", b"%d" % len(body)))
+        start = {"type": "http.response.start", "status": status, "headers": headers, "body": body}
+        await send(start)
+
+    async def _answer(self, scope: Scope, receive: Receive) -> tuple[int, HeaderPairs, bytes]:
+        if scope[IS_ONE_TOO_MANY]:
+            raise _RefusedError(HTTPStatus.SERVICE_UNAVAILABLE, "too many connections")
+        route = scope["method"], scope["raw_path"].decode("latin-1").removeprefix(PATH)
+        match route:
+            case "GET", "":
+                return HTTPStatus.OK, [], b""
+            case "GET", "/floor":
+                floor_hlc = await self._tasks.run_blocking(self._floor_hlc)
+                return HTTPStatus.OK, [], NUMBER.pack(floor_hlc)
+            case "GET", "/work":
+                report = await self._tasks.run_blocking(self._report)
+                return HTTPStatus.OK, [], WORK.pack(*msgspec.structs.astuple(report.work))
+            case "GET", "/report":
+                report = await self._tasks.run_blocking(self._report)
+                return HTTPStatus.OK, [], msgspec.json.encode(report)
+            case "GET", "/room":
+                room = await self._tasks.run_blocking(self._room)
+                return HTTPStatus.OK, [], ROOM.pack(*room)
+            case "GET", path if found := _LOG.fullmatch(path):
+                entries = await self._tasks.run_blocking(self._log, int(found[1]))
+                return HTTPStatus.OK, [], msgspec.msgpack.encode(entries)
+            case "GET", "/jobs":
+                jobs = await self._tasks.run_blocking(self._jobs)
+                return HTTPStatus.OK, [], msgspec.json.encode(jobs)
+            case "POST", "/sizes":
+                return HTTPStatus.OK, [], encode_sizes(await self._sizes(scope, receive))
+            case "POST", "/heads":
+                return HTTPStatus.OK, [], msgspec.msgpack.encode(await self._heads(scope, receive))
+            case "POST", "/delete":
+                await self._delete(await _read_ids(self._tasks, scope, receive))
+                return HTTPStatus.OK, [], b""
+            case "POST", "/batch":
+                await self._take_batch(scope, receive)
+                return HTTPStatus.OK, [], b""
+            case "GET", name:
+                return await self._read(_blob_id(name), scope)
+            case "PUT", name:
+                await self._take(_blob_id(name), scope, receive)
+                return HTTPStatus.OK, [], b""
+            case _:
+                raise _RefusedError(HTTPStatus.METHOD_NOT_ALLOWED, "there is no such request")
+
+    # --- questions
+
+    async def _of_each(
+        self, blob_ids: Sequence[BlobId], work: Callable[[list[BlobId]], list[T]]
+    ) -> list[T]:
+        """The result of `work` for each blob, on the threads of their devices."""
+        by_device: dict[int, list[BlobId]] = {}
+        for blob_id in blob_ids:
+            by_device.setdefault(self._store.device_of(blob_id), []).append(blob_id)
+        found: dict[BlobId, T] = {}
+        for device, some in by_device.items():
+            working = self._tasks.run_near_device(device, work, some)
+            found.update(zip(some, await self._tasks.answer_of(device, working), strict=True))
+        return [found[blob_id] for blob_id in blob_ids]
+
+    async def _sizes(self, scope: Scope, receive: Receive) -> list[int | None]:
+        blob_ids = await _read_ids(self._tasks, scope, receive)
+        return await self._of_each(blob_ids, lambda some: [self._size(each) for each in some])
+
+    async def _heads(self, scope: Scope, receive: Receive) -> list[BlobHead | None]:
+        blob_ids = await _read_ids(self._tasks, scope, receive)
+        return await self._of_each(blob_ids, lambda some: [self._head(each) for each in some])
+
+    def _head(self, blob_id: BlobId) -> BlobHead | None:
+        try:
+            with closing(self._store.open(blob_id)) as reader:
+                size_bytes = reader.size_bytes
+                return BlobHead(size_bytes, reader.read(0, min(size_bytes, HEAD_SIZE_BYTES)))
+        except (CorruptionError, DeviceError, FileNotFoundError):
+            return None
+
+    def _size(self, blob_id: BlobId) -> int | None:
+        """The size of a blob; None also where it can't be read: the asking node looks elsewhere."""
+        try:
+            reader = self._store.open(blob_id)
+        except (CorruptionError, DeviceError, FileNotFoundError):
+            return None
+        try:
+            return reader.size_bytes
+        finally:
+            reader.close()
+
+    async def _delete(self, blob_ids: Sequence[BlobId]) -> None:
+        permit = await self._permit_deletion(blob_ids)
+        for device, part in permit.by_device(self._store.device_of).items():
+            deleting = self._tasks.run_near_device(device, removal.remove, self._store, part)
+            await self._tasks.answer_of(device, deleting)
+
+    async def _read(self, blob_id: BlobId, scope: Scope) -> tuple[int, HeaderPairs, bytes]:
+        wanted = _RANGE.fullmatch(_header(scope, b"range"))
+        if wanted is None:
+            raise _RefusedError(HTTPStatus.BAD_REQUEST, "say which bytes: range: bytes=FIRST-LAST")
+        first, last = map(int, wanted.groups())
+        if not 0 <= last - first < READ_SIZE_BYTES_MAX:
+            reason = f"a range has 1 to {READ_SIZE_BYTES_MAX} bytes"
+            raise _RefusedError(HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE, reason)
+        device = self._store.device_of(blob_id)
+        reading = self._tasks.run_near_device(device, self._read_range, blob_id, first, last + 1)
+        data = await self._tasks.answer_of(device, reading)
+        headers = [(CRC_HEADER.encode(), b"%d" % crc32c(data))]
+        return HTTPStatus.PARTIAL_CONTENT, headers, data
+
+    def _read_range(self, blob_id: BlobId, start: int, stop: int) -> bytes:
+        reader = self._store.open(blob_id)
+        try:
+            if stop > reader.size_bytes:
+                reason = f"the blob has {reader.size_bytes} bytes"
+                raise _RefusedError(HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE, reason)
+            return reader.read(start, stop - start)
+        finally:
+            reader.close()
+
+    # --- copies that come
+
+    async def _take_batch(self, scope: Scope, receive: Receive) -> None:
+        size_bytes = _announced_size_bytes(scope, BATCH_SIZE_BYTES_MAX)
+        if self._batch_bytes + size_bytes > BATCH_MEMORY_BYTES_MAX:
+            raise _RefusedError(HTTPStatus.SERVICE_UNAVAILABLE, "too much comes in at once")
+        self._batch_bytes += size_bytes
+        try:
+            copies = decode_batch(await _read_whole(self._tasks, receive))
+            if not copies:
+                return
+            device = self._store.device_of(copies[0][0])
+            taking = self._tasks.run_on_device(device, self._store.take_copies, copies)
+            await self._tasks.answer_of(device, taking)
+        finally:
+            self._batch_bytes -= size_bytes
+
+    async def _take(self, blob_id: BlobId, scope: Scope, receive: Receive) -> None:
+        size_bytes: int | None = None
+        if _header(scope, b"content-length"):
+            size_bytes = _announced_size_bytes(scope, BLOB_SIZE_BYTES_MAX + CRC.size) - CRC.size
+            if size_bytes < 0:
+                raise _RefusedError(HTTPStatus.BAD_REQUEST, "the CRC32C of the blob is missing")
+        device = self._store.device_of(blob_id)
+        copy = _IncomingCopy(self._store, blob_id, size_bytes)
+        work: BlockingWork[None] | None = None
+        try:
+            is_last = False
+            while not is_last:
+                piece, is_last = await _next_piece(self._tasks, receive, IDLE_S_MAX)
+                if work is not None:
+                    await work.result()
+                work = BlockingWork(self._tasks, "write copy", device, copy.take, piece, is_last)
+            assert work is not None, "every body has an end"
+            await work.result()
+        except BaseException:
+            self._tasks.spawn(_give_up(self._tasks, device, copy, work), "abort copy")
+            raise
+
+
+async def _give_up(
+    tasks: Tasks, device: int, copy: _IncomingCopy, work: BlockingWork[None] | None
+) -> None:
+    if work is not None:
+        await work.ended()
+    await clean_up(tasks, device, copy.abort)
+
+
+class _IncomingCopy:
+    """A blob that comes in, followed by its CRC32C. The calls block, and come one after the
+    other.
+    """
+
+    def __init__(self, store: CopyStore, blob_id: BlobId, size_bytes: int | None) -> None:
+        self._store = store
+        self._blob_id = blob_id
+        self._size_bytes = size_bytes
+        self._writer: BlobWriter | None = None
+        self._end = b""  # the last bytes that came: the blob's, unless nothing follows
+        self._written_bytes = 0
+        self._crc = 0
+
+    def take(self, piece: bytes | bytearray, is_last: bool) -> None:  # noqa: FBT001 - a port calls it
+        """Writes bytes that surely belong to the blob; with the last ones, finishes it verified."""
+        if self._writer is None:
+            self._writer = self._store.take_copy(self._blob_id, self._size_bytes)
+        if len(piece) < CRC.size:
+            piece, self._end = self._end + piece, b""
+        view = memoryview(piece)
+        self._write(self._writer, memoryview(self._end))
+        self._write(self._writer, view[: -CRC.size])
+        self._end = bytes(view[-CRC.size :])
+        if is_last:
+            if self._end != CRC.pack(self._crc):
+                raise MalformedMessageError("the blob isn't what was sent: its CRC32C differs")
+            self._writer.finish()
+
+    def _write(self, writer: BlobWriter, data: memoryview) -> None:
+        if not data:
+            return
+        self._written_bytes += len(data)
+        if self._written_bytes > BLOB_SIZE_BYTES_MAX:
+            reason = f"a blob has up to {BLOB_SIZE_BYTES_MAX} bytes"
+            raise _RefusedError(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, reason)
+        self._crc = crc32c(data, self._crc)
+        writer.write(data)
+
+    def abort(self) -> None:
+        """Leaves nothing behind."""
+        if self._writer is not None:
+            self._writer.abort()
+
+
+def _blob_id(name: str) -> BlobId:
+    digits = name.removeprefix("/").encode("latin-1")
+    if not name.startswith("/") or _ID.fullmatch(digits) is None:
+        raise _RefusedError(HTTPStatus.NOT_FOUND, f"{name!r} is neither a blob's id nor a request")
+    return BlobId(bytes.fromhex(digits.decode()))
+
+
+def _header(scope: Scope, name: bytes) -> bytes:
+    return next((bytes(value) for found, value in scope["headers"] if found == name), b"")
+
+
+def _announced_size_bytes(scope: Scope, size_bytes_max: int) -> int:
+    text = _header(scope, b"content-length")
+    if not text:
+        raise _RefusedError(HTTPStatus.LENGTH_REQUIRED, "say how long the body is")
+    size_bytes = int(text)
+    if size_bytes > size_bytes_max:
+        reason = f"a body has up to {size_bytes_max} bytes"
+        raise _RefusedError(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, reason)
+    return size_bytes
+
+
+async def _read_ids(tasks: Tasks, scope: Scope, receive: Receive) -> list[BlobId]:
+    _announced_size_bytes(scope, IDS_PER_REQUEST_MAX * ID_SIZE_BYTES)
+    return decode_ids(await _read_whole(tasks, receive))
+
+
+async def _read_whole(tasks: Tasks, receive: Receive) -> bytearray:
+    """A body whose size is known to be small enough."""
+    body = bytearray()
+    is_last = False
+    while not is_last:
+        piece, is_last = await _next_piece(tasks, receive, SMALL_IDLE_S_MAX)
+        body += piece
+    return body
+
+
+async def _next_piece(
+    tasks: Tasks, receive: Receive, idle_s_max: float
+) -> tuple[bytes | bytearray, bool]:
+    """The next piece of a body, and whether it is the last one."""
+    try:
+        message = await tasks.within(idle_s_max, receive())
+    except TimeoutError as error:
+        raise _RefusedError(HTTPStatus.REQUEST_TIMEOUT, "nothing more has come") from error
+    if message["type"] != "http.request":
+        raise _RefusedError(HTTPStatus.BAD_REQUEST, "the body broke off")
+    return message["body"], not message["more_body"]

@@ -1,0 +1,1 @@
+"""The S3 API: authentication, routing, and the life cycle of a request."""

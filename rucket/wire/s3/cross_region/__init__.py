@@ -1,0 +1,1 @@
+"""Chooses the region that executes an S3 request, and forwards the request there."""

@@ -1,0 +1,154 @@
+"""Forwards a client's request to another region.
+
+The request keeps the client's signature, and the other region authenticates and authorizes it like
+any other request. A region never forwards a request that it received from another region.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+from urllib.parse import quote
+
+from rucket.model.errors import RegionRefusesError, RegionUnreachableError, ServiceUnavailable
+from rucket.model.region_messages import FORWARDED_BUCKET_PARAMETER
+from rucket.ports.regions import ForwardedRequest
+from rucket.service.geo.coordination import coordinator_of
+from rucket.wire.s3.exchange import close_pieces
+from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.operation import S3Response
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+    from rucket.ports.regions import ForwardedAnswer
+    from rucket.ports.tasks import Tasks
+    from rucket.service.gateway import Gateway
+    from rucket.wire.s3.exchange import Exchange
+    from rucket.wire.s3.protocol.operation import S3Request
+
+_BODY_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
+_RESPONSE_SIZE_BYTES_MAX: Final = 8 * 1024 * 1024
+_CORS_HEADERS: Final = ("access-control-", "vary")
+"""This region adds them to every response, and browsers reject duplicates."""
+
+
+class BufferedBody(NamedTuple):
+    """A small request body, both as the client sent it and with its framing removed."""
+
+    raw: bytes
+    document: bytes
+
+
+async def buffer_body(
+    exchange: Exchange, request: S3Request, size_bytes_max: int = _BODY_SIZE_BYTES_MAX
+) -> BufferedBody:
+    """Read and verify the body of a request that will be forwarded."""
+    raw = exchange.incoming.recording = bytearray()
+    document = await read_small(request.body, size_bytes_max)
+    return BufferedBody(bytes(raw), document)
+
+
+def unreachable(region: str) -> ServiceUnavailable:
+    """Return the error for a request that needs a region which did not respond."""
+    return ServiceUnavailable(
+        f"This request needs region {region}, which is unreachable. Try again later."
+    )
+
+
+async def forward(exchange: Exchange, gateway: Gateway, region: str, body: bytes) -> S3Response:
+    """Forward a request with a buffered body. The body of the response is streamed.
+
+    Raises:
+        ServiceUnavailable: the region did not respond. It may have executed the request.
+    """
+    tasks = _pool(gateway, region)
+    try:
+        answer = await tasks.run_blocking(gateway.distant[region].forward, _copy(exchange, body))
+    except (RegionRefusesError, RegionUnreachableError) as error:
+        raise unreachable(region) from error
+    return _response(tasks, answer)
+
+
+async def forward_stream(exchange: Exchange, gateway: Gateway, region: str) -> S3Response:
+    """Forward a request and stream its body, which is read only if the region accepts the headers.
+
+    Raises:
+        ServiceUnavailable: the region did not respond. It may have executed the request.
+    """
+    tasks, incoming = _pool(gateway, region), exchange.incoming
+    try:
+        stream = await tasks.run_blocking(gateway.distant[region].open_stream, _copy(exchange, b""))
+        try:
+            while stream.wants_body and not incoming.has_ended:
+                await tasks.run_blocking(stream.write, await incoming.read())
+            answer = await tasks.run_blocking(stream.finish)
+        except BaseException:
+            stream.abort()
+            raise
+    except (RegionRefusesError, RegionUnreachableError) as error:
+        raise unreachable(region) from error
+    return _response(tasks, answer)
+
+
+async def buffer_response(response: S3Response) -> S3Response:
+    """Read a forwarded response to its end, which frees its connection for the next request.
+
+    Raises:
+        RegionUnreachableError: the response is incomplete or too long.
+    """
+    pieces = response.body
+    assert isinstance(pieces, _ForwardedBody), "the response comes from another region"
+    body = bytearray()
+    try:
+        async for piece in pieces:
+            body += piece
+            if len(body) > _RESPONSE_SIZE_BYTES_MAX:
+                raise RegionUnreachableError("the response of another region is too long")
+    finally:
+        await close_pieces(pieces)
+    headers = [pair for pair in response.headers if pair[0].lower() != "content-length"]
+    return S3Response(response.status, headers, bytes(body))
+
+
+def _pool(gateway: Gateway, region: str) -> Tasks:
+    coordinator = coordinator_of(gateway)
+    return gateway.tasks if coordinator is None else coordinator.keys.peers[region].requests
+
+
+def _copy(exchange: Exchange, body: bytes) -> ForwardedRequest:
+    return ForwardedRequest(
+        exchange.method,
+        exchange.raw_path,
+        exchange.raw_query,
+        exchange.headers,
+        body,
+        exchange.remote + FORWARDED_BUCKET_PARAMETER + quote(exchange.host_bucket, safe=""),
+        exchange.scheme,
+        exchange.tls_version,
+    )
+
+
+def _response(tasks: Tasks, answer: ForwardedAnswer) -> S3Response:
+    headers = [pair for pair in answer.headers if not pair[0].lower().startswith(_CORS_HEADERS)]
+    return S3Response(answer.status, headers, _ForwardedBody(tasks, answer))
+
+
+class _ForwardedBody:
+    """The body of a forwarded response. Unlike a generator, it can be closed before it is read."""
+
+    def __init__(self, tasks: Tasks, answer: ForwardedAnswer) -> None:
+        self._tasks = tasks
+        self._answer = answer
+
+    def __aiter__(self) -> AsyncIterator[bytes]:
+        return self
+
+    async def __anext__(self) -> bytes:
+        piece = await self._tasks.run_blocking(self._answer.read)
+        if not piece:
+            raise StopAsyncIteration
+        return piece
+
+    async def aclose(self) -> None:
+        """Release the connection, even if the client has disconnected."""
+        self._tasks.spawn(self._tasks.run_blocking(self._answer.close), "close answer")

@@ -1,0 +1,212 @@
+"""Chooses the region that executes a request, so that a client always sees its own changes.
+
+::
+
+    GET, HEAD of an object   HomeRegion ──> the home region, or this region after a pull if the home
+                                            region may lack a change from here
+                             LocalFirst, Any ──> other regions, if the object is missing here
+    delete with Object Lock  push the versions ──> the home region deletes them ──> pull the result
+    part of an upload        the region that created the upload
+    (`rucket.wire.s3.cross_region.upload_routing`) change or copy           this region, after it
+    has fetched an object that is missing here
+
+Conditional writes are routed when they are committed (`rucket.service.geo.coordination`).
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Final
+
+from rucket.model.configurations import OBJECT_LOCK
+from rucket.model.errors import (
+    NoSuchKey,
+    NoSuchVersion,
+    OperatingError,
+    RegionUnreachableError,
+    S3Error,
+    ServiceUnavailable,
+)
+from rucket.model.key_messages import ObjectRef
+from rucket.model.names import check_object_key
+from rucket.model.version_ids import parse_version_id
+from rucket.ports.asgi import IS_FORWARDED
+from rucket.service.geo.coordination import coordinator_of
+from rucket.service.geo.key_state import may_lack_changes, tombstones_of
+from rucket.service.geo.placement import home_of, placement_of
+from rucket.state.rows import find_bucket
+from rucket.wire.s3.cross_region.forwarding import (
+    buffer_body,
+    buffer_response,
+    forward,
+    unreachable,
+)
+from rucket.wire.s3.cross_region.upload_routing import (
+    UPLOAD_OPERATIONS,
+    answer_from_upload_region,
+    copy_source_of,
+    regions_of_upload,
+)
+from rucket.wire.s3.objects.object_request import requested_version
+from rucket.wire.s3.protocol.copy_source import parse_copy_source
+from rucket.wire.xml.reader import DELETE_SIZE_BYTES_MAX, read_delete
+
+if TYPE_CHECKING:
+    from rucket.model.records import BucketInfo
+    from rucket.service.gateway import Gateway
+    from rucket.wire.s3.exchange import Exchange
+    from rucket.wire.s3.protocol.operation import Route, S3Request, S3Response
+
+_READS: Final = frozenset({"GetObject", "HeadObject"})
+_DELETES: Final = frozenset({"DeleteObject", "DeleteObjects"})
+_COPIES: Final = frozenset({"CopyObject", "UploadPartCopy"})
+_CHANGES: Final = frozenset(
+    {
+        *("PutObjectTagging", "DeleteObjectTagging", "PutObjectAcl"),
+        *("PutObjectRetention", "PutObjectLegalHold", "RestoreObject"),
+    }
+)
+
+
+async def answer_near_or_far(
+    exchange: Exchange, request: S3Request, gateway: Gateway, route: Route
+) -> S3Response:
+    """Execute an operation in the responsible region, which is usually this region."""
+    may_forward = not exchange.scope.get(IS_FORWARDED)
+    if may_forward and route.name in UPLOAD_OPERATIONS:
+        if regions := regions_of_upload(request, gateway, route):
+            return await answer_from_upload_region(exchange, request, gateway, route, regions)
+    elif (may_forward and route.name in _READS) or route.name in _DELETES:
+        bucket = _find_bucket(gateway, request.bucket or "")
+        if bucket is not None and route.name in _READS:
+            return await _read(exchange, request, gateway, route, bucket)
+        if bucket is not None and _is_deleted_by_home(request, gateway, route, bucket):
+            if not may_forward:
+                raise ServiceUnavailable(
+                    "The home region of this bucket is changing. Nothing was deleted. Try again."
+                )
+            return await _delete_at_home(exchange, request, gateway, route, bucket)
+    coordinator = coordinator_of(gateway)
+    if coordinator is not None and (needed := _needed_object(request, route)) is not None:
+        bucket = _find_bucket(gateway, needed[0])
+        if bucket is not None:
+            await coordinator.keys.fetch_if_missing(bucket, needed[1])
+    return await route.run(request, gateway)
+
+
+def _find_bucket(gateway: Gateway, name: str) -> BucketInfo | None:
+    return gateway.index.read(lambda snapshot: find_bucket(snapshot, name))
+
+
+def _requested_object(request: S3Request) -> ObjectRef:
+    return ObjectRef(request.key or "", requested_version(request))
+
+
+def _needed_object(request: S3Request, route: Route) -> tuple[str, ObjectRef] | None:
+    """Return the bucket name and the existing object that a write depends on, if there is one."""
+    if route.name in _COPIES:
+        return copy_source_of(request)
+    with suppress(S3Error):  # The operation reports invalid requests.
+        if route.name in _CHANGES:
+            return request.bucket or "", _requested_object(request)
+        if route.name == "RenameObject":
+            source = parse_copy_source(request.headers.get("x-amz-rename-source", ""))
+            return request.bucket or "", ObjectRef(source.key)
+    return None
+
+
+async def _read(
+    exchange: Exchange, request: S3Request, gateway: Gateway, route: Route, bucket: BucketInfo
+) -> S3Response:
+    home, reads = home_of(gateway.settings, bucket), placement_of(bucket).reads
+    if reads == "Nearest" or (reads == "HomeRegion" and home == gateway.settings.region):
+        return await route.run(request, gateway)
+    ref = _requested_object(request)
+    if reads == "HomeRegion":
+        is_ahead = gateway.index.read(lambda rows: may_lack_changes(rows, home, bucket, ref))
+        if coordinator_of(gateway) is None or not is_ahead:
+            body = await buffer_body(exchange, request)
+            return await forward(exchange, gateway, home, body.raw)
+        await _pull(gateway, home, bucket, [ref])
+        return await route.run(request, gateway)
+    try:
+        return await route.run(request, gateway)
+    except (NoSuchKey, NoSuchVersion) as error:
+        # Other regions may not have received a deletion yet.
+        is_deleted = gateway.index.read(lambda rows: tombstones_of(rows, bucket.name, ref))
+        if error.delete_marker_id is not None or is_deleted:
+            raise
+        others = [name for name in gateway.distant if name != home] if reads == "Any" else []
+        found = await _read_elsewhere(exchange, request, gateway, [home, *others])
+        if found is None:
+            raise
+        return found
+
+
+async def _read_elsewhere(
+    exchange: Exchange, request: S3Request, gateway: Gateway, regions: list[str]
+) -> S3Response | None:
+    """Return the response of the first reachable region that has the object, or None."""
+    body = await buffer_body(exchange, request)
+    for name in regions:
+        if name not in gateway.distant:
+            continue
+        with suppress(RegionUnreachableError, S3Error):
+            response = await forward(exchange, gateway, name, body.raw)
+            if response.status != HTTPStatus.NOT_FOUND:
+                return response
+            await buffer_response(response)
+    return None
+
+
+def _is_deleted_by_home(
+    request: S3Request, gateway: Gateway, route: Route, bucket: BucketInfo
+) -> bool:
+    """Return whether another region must execute a delete. Only the home knows every lock."""
+    removes_versions = route.name == "DeleteObjects" or "versionId" in request.query
+    is_away = home_of(gateway.settings, bucket) != gateway.settings.region
+    return is_away and removes_versions and OBJECT_LOCK in bucket.configurations
+
+
+async def _delete_at_home(
+    exchange: Exchange, request: S3Request, gateway: Gateway, route: Route, bucket: BucketInfo
+) -> S3Response:
+    home = home_of(gateway.settings, bucket)
+    body = await buffer_body(exchange, request, DELETE_SIZE_BYTES_MAX)
+    is_single = route.name == "DeleteObject"
+    refs = [_requested_object(request)] if is_single else _listed_objects(body.document)
+    coordinator = coordinator_of(gateway)
+    if coordinator is not None:
+        # The home region would report success for a version that it has not received yet.
+        keys = coordinator.keys
+        try:
+            await keys.push(keys.peers[home], bucket.name, refs)
+        except OperatingError as error:
+            raise unreachable(home) from error
+    response = await buffer_response(await forward(exchange, gateway, home, body.raw))
+    if response.status < HTTPStatus.MULTIPLE_CHOICES:
+        await _pull(gateway, home, bucket, refs)
+    return response
+
+
+def _listed_objects(document: bytes) -> list[ObjectRef]:
+    """Return the valid entries of a DeleteObjects request. The home region reports the others."""
+    refs = []
+    for item in read_delete(document).objects:
+        with suppress(S3Error):
+            check_object_key(item.key)
+            version = None if item.version_id is None else parse_version_id(item.version_id)
+            refs.append(ObjectRef(item.key, version))
+    return refs
+
+
+async def _pull(gateway: Gateway, home: str, bucket: BucketInfo, refs: list[ObjectRef]) -> None:
+    coordinator = coordinator_of(gateway)
+    if coordinator is None:
+        return
+    keys = coordinator.keys
+    try:
+        await keys.pull(keys.peers[home], bucket.name, refs)
+    except OperatingError as error:
+        raise unreachable(home) from error

@@ -1,0 +1,160 @@
+"""Routes a request for a multipart upload to the region that created the upload.
+
+The upload ID identifies that region (`rucket.model.upload_ids`). For an ID without a region tag,
+the other regions are tried in turn.
+"""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Final
+
+from rucket.model.errors import (
+    MissingContentLength,
+    OperatingError,
+    S3Error,
+    ServiceUnavailable,
+)
+from rucket.model.key_messages import ObjectRef
+from rucket.model.upload_ids import region_of_upload
+from rucket.model.version_ids import parse_version_id
+from rucket.service.geo.coordination import coordinator_of
+from rucket.service.geo.key_state import may_lack_changes
+from rucket.service.geo.placement import home_of, placement_of
+from rucket.service.s3.multipart import parse_upload_id
+from rucket.state.rows import find_bucket, find_completed_upload, find_upload
+from rucket.wire.s3.cross_region.forwarding import (
+    buffer_body,
+    buffer_response,
+    forward,
+    forward_stream,
+    unreachable,
+)
+from rucket.wire.s3.protocol.copy_source import parse_copy_source
+from rucket.wire.xml.reader import COMPLETE_SIZE_BYTES_MAX
+
+if TYPE_CHECKING:
+    from rucket.service.gateway import Gateway
+    from rucket.wire.s3.exchange import Exchange
+    from rucket.wire.s3.protocol.operation import Route, S3Request, S3Response
+
+_COMPLETE: Final = "CompleteMultipartUpload"
+UPLOAD_OPERATIONS: Final = frozenset(
+    {"UploadPart", "UploadPartCopy", "ListParts", "AbortMultipartUpload", _COMPLETE}
+)
+
+_UNKNOWN_THERE: Final = frozenset({HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND})
+"""A region without the upload responds with 403 to a user who only has access as its initiator."""
+
+_KEEPALIVE: Final = re.compile(rb"\A(<\?xml[^>]*>\n?) +")
+
+
+def regions_of_upload(request: S3Request, gateway: Gateway, route: Route) -> list[str]:
+    """Return the other regions that may have the upload. Empty if this region must respond."""
+    try:
+        upload_id = parse_upload_id(request.query.single("uploadId") or "")
+    except S3Error:
+        return []
+    own = gateway.settings.region
+    creator = region_of_upload(upload_id, [own, *gateway.distant])
+    with gateway.index.snapshot() as snapshot:
+        if find_completed_upload(snapshot, upload_id) is not None:
+            return []
+        bucket = find_bucket(snapshot, request.bucket or "")
+        may_be_here = creator in (own, None)
+        key = request.key or ""
+        if may_be_here and bucket and find_upload(snapshot, bucket.bucket_id, key, upload_id):
+            return []
+    regions = list(gateway.distant) if creator is None else [creator]
+    if route.name == _COMPLETE and bucket and placement_of(bucket).consistency == "Global":
+        # The home region records a conditional completion, and responds if it is repeated.
+        regions.append(home_of(gateway.settings, bucket))
+    return [name for name in dict.fromkeys(regions) if name != own]
+
+
+def copy_source_of(request: S3Request) -> tuple[str, ObjectRef] | None:
+    """Return the bucket name and the object that a request copies, if it names a valid source."""
+    with suppress(S3Error):
+        source = parse_copy_source(request.headers.get("x-amz-copy-source", ""))
+        version = None if source.version_id is None else parse_version_id(source.version_id)
+        return source.bucket, ObjectRef(source.key, version)
+    return None
+
+
+async def answer_from_upload_region(
+    exchange: Exchange, request: S3Request, gateway: Gateway, route: Route, regions: list[str]
+) -> S3Response:
+    """Return the response of the first of `regions` that has the upload.
+
+    Raises:
+        ServiceUnavailable: a region that may have the upload is unreachable.
+    """
+    body = None
+    if route.name != "UploadPart":
+        body = (await buffer_body(exchange, request, COMPLETE_SIZE_BYTES_MAX)).raw
+    elif "content-length" not in request.headers and "transfer-encoding" not in request.headers:
+        raise MissingContentLength
+    elif exchange.incoming.has_ended:
+        body = b""
+    refusals: list[S3Response] = []
+    failed = ""
+    for region in regions:
+        try:
+            response = await _ask(exchange, request, gateway, route, region, body)
+            if response.status not in _UNKNOWN_THERE:
+                return response
+            refusals.append(response)
+        except (OperatingError, ServiceUnavailable):
+            failed = region
+        if body is None and exchange.incoming.received_bytes:
+            break  # That region had the upload, and a streamed body cannot be sent twice.
+    if failed:
+        raise unreachable(failed)
+    # Any other error comes from the region that has the upload.
+    return min(refusals, key=_is_no_such_upload)
+
+
+async def _ask(
+    exchange: Exchange,
+    request: S3Request,
+    gateway: Gateway,
+    route: Route,
+    region: str,
+    body: bytes | None,
+) -> S3Response:
+    """Forward the request to one region, so that the client still sees its own writes here."""
+    bucket_name, target = request.bucket or "", ObjectRef(request.key or "")
+    if route.name == _COMPLETE:
+        await _push_if_needed(gateway, region, bucket_name, target)
+    elif route.name == "UploadPartCopy" and (source := copy_source_of(request)) is not None:
+        await _push_if_needed(gateway, region, *source)
+    if body is None:
+        return await buffer_response(await forward_stream(exchange, gateway, region))
+    response = await buffer_response(await forward(exchange, gateway, region, body))
+    if route.may_take_long:
+        # This region sends keepalive whitespace of its own (`rucket.wire.s3.slow_responses`).
+        assert isinstance(response.body, bytes), "the response is buffered"
+        response.body = _KEEPALIVE.sub(rb"\1", response.body).rstrip(b" ")
+    coordinator = coordinator_of(gateway)
+    if route.name == _COMPLETE and response.status == HTTPStatus.OK and coordinator is not None:
+        keys = coordinator.keys
+        version_id = dict(response.headers).get("x-amz-version-id")
+        created = ObjectRef(target.key, parse_version_id(version_id) if version_id else None)
+        await keys.pull(keys.peers[region], bucket_name, [target, created], waits_for_large=True)
+    return response
+
+
+async def _push_if_needed(gateway: Gateway, region: str, bucket_name: str, ref: ObjectRef) -> None:
+    with gateway.index.snapshot() as snapshot:
+        bucket = find_bucket(snapshot, bucket_name)
+        is_needed = bucket is not None and may_lack_changes(snapshot, region, bucket, ref)
+    coordinator = coordinator_of(gateway)
+    if is_needed and coordinator is not None:
+        keys = coordinator.keys
+        await keys.push(keys.peers[region], bucket_name, [ref])
+
+
+def _is_no_such_upload(response: S3Response) -> bool:
+    return isinstance(response.body, bytes) and b"<Code>NoSuchUpload</Code>" in response.body

@@ -1,0 +1,1 @@
+"""Request parsing and response headers that several object operations share."""

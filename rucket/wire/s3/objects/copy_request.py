@@ -1,0 +1,119 @@
+"""The source in requests of CopyObject and UploadPartCopy. Source: S3 API Reference."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from rucket.model.errors import (
+    InvalidArgument,
+    InvalidObjectState,
+    InvalidRequest,
+    MethodNotAllowed,
+    PreconditionFailed,
+)
+from rucket.model.version_ids import parse_version_id, version_id_of
+from rucket.service.authorization.decision import authorize
+from rucket.service.s3.buckets import check_expected_owner, existing_bucket
+from rucket.service.s3.objects import modified_ms
+from rucket.service.s3.versions import accessible_object
+from rucket.state.archives import is_archived
+from rucket.wire.s3.protocol.copy_source import CopySource, parse_copy_source
+from rucket.wire.s3.protocol.preconditions import COPY_SOURCE, Verdict, parse_preconditions
+from rucket.wire.s3.protocol.request_conditions import access_of
+from rucket.wire.s3.protocol.server_side_encryption import COPY_SOURCE_PREFIX, check_customer_key
+
+if TYPE_CHECKING:
+    from rucket.model.records import Content, ObjectMetadata
+    from rucket.ports.index import Snapshot
+    from rucket.service.gateway import ServiceSettings
+    from rucket.wire.s3.protocol.operation import S3Request
+
+COPY_SIZE_BYTES_MAX = 5 * 1024**3
+_HEADER = "x-amz-copy-source"
+
+
+class CopySourceRequest:
+    """The source of a copy: its place, and the conditions of copying it.
+
+    Args:
+        copies_tags: whether the copy gets those of the source, which its sender may read then.
+
+    Attributes:
+        headers: the copied version of the source, where its bucket has versions.
+
+    Raises:
+        InvalidArgument: the request names none.
+    """
+
+    def __init__(
+        self, request: S3Request, settings: ServiceSettings, *, copies_tags: bool = False
+    ) -> None:
+        header = request.headers.get(_HEADER)
+        if header is None:
+            raise InvalidArgument(ArgumentName=_HEADER, ArgumentValue="")
+        self.source: CopySource = parse_copy_source(header)
+        self.headers: list[tuple[str, str]] = []
+        version_id = self.source.version_id
+        self._version = None if version_id is None else parse_version_id(version_id)
+        action = "s3:GetObject" if version_id is None else "s3:GetObjectVersion"
+        key = self.source.key
+        self._access = access_of(request, action, key=key, prefix=key, version_id=version_id)
+        self._request = request
+        self._settings = settings
+        self._received_ms = request.received_ms
+        self._copies_tags = copies_tags
+        self._expected_owner = request.headers.get("x-amz-source-expected-bucket-owner")
+        self._preconditions = parse_preconditions(request.headers, request.received_ms, COPY_SOURCE)
+
+    def find(self, snapshot: Snapshot) -> tuple[ObjectMetadata, Content]:
+        """The source, and the place of its bytes.
+
+        Raises:
+            NoSuchBucket, NoSuchKey, NoSuchVersion: it isn't there.
+            AccessDenied: the requester may not read it, or expected another owner.
+            InvalidRequest: it is a delete marker, named by its id.
+        """
+        bucket = existing_bucket(snapshot, self.source.bucket)
+        check_expected_owner(self._settings, snapshot, bucket, self._expected_owner)
+        try:
+            source, content = accessible_object(snapshot, self._access, bucket, self._version)
+        except MethodNotAllowed as error:
+            raise InvalidRequest(
+                "The source of a copy request may not specifically refer to a delete marker by "
+                "version id."
+            ) from error
+        if bucket.versioning:
+            self.headers = [(f"{_HEADER}-version-id", version_id_of(source))]
+        if source.tags and self._copies_tags:
+            action = (
+                "s3:GetObjectTagging" if self._version is None else "s3:GetObjectVersionTagging"
+            )
+            authorize(replace(self._access, action=action), bucket, source)
+        return source, content
+
+    def check(self, source: ObjectMetadata, size_bytes: int | None = None) -> None:
+        """Returns if the source may be copied; `size_bytes` of it, or all.
+
+        Raises:
+            PreconditionFailed: a condition on the source doesn't hold.
+            InvalidObjectState: it is archived.
+            InvalidRequest: that is more than S3 copies at once, or the request lacks the key of
+                a client that the source is encrypted under.
+        """
+        check_customer_key(self._request, self._settings, source.encryption, COPY_SOURCE_PREFIX)
+        validators = source.etag, modified_ms(source)
+        if self._preconditions.evaluate_copy(*validators) is not Verdict.PROCEED:
+            failed = self._preconditions.failed_condition(*validators)
+            raise PreconditionFailed(Condition=f"{_HEADER}-{failed}")
+        if is_archived(source, self._received_ms):
+            raise InvalidObjectState(
+                "Operation is not valid for the source object's storage class",
+                StorageClass=source.storage_class,
+            )
+        if (source.size_bytes if size_bytes is None else size_bytes) > COPY_SIZE_BYTES_MAX:
+            raise InvalidRequest(
+                "The specified copy source is larger than the maximum allowable size for a copy "
+                f"source: {COPY_SIZE_BYTES_MAX}"
+            )

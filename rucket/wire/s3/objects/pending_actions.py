@@ -1,0 +1,108 @@
+"""The headers on pending actions: expiration, replication and restore of a version, and the end of
+an upload.
+
+Source: S3 API Reference, GetObject, HeadObject, CreateMultipartUpload and ListParts.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket.model.configurations import LIFECYCLE
+from rucket.model.dates import LATEST_MS
+from rucket.model.records import REPLICA
+from rucket.model.replication import REPLICATION
+from rucket.service.bucket_replication.status import WORST_FIRST, replication_status
+from rucket.service.geo.arrival import arrival_status
+from rucket.service.s3.lifecycle_rules import abort_of, expiration_of
+from rucket.state.archives import restoration_at
+from rucket.state.object_versions import name_of
+from rucket.state.rows import find_object
+from rucket.wire.http.percent_encoding import uri_encode
+from rucket.wire.http.timestamps import format_http_date
+from rucket.wire.s3.objects.object_request import ORIGINAL, REPLICATION_STATUS, brings_replica
+
+if TYPE_CHECKING:
+    from rucket.model.records import BucketInfo, ObjectMetadata
+    from rucket.ports.index import Snapshot
+    from rucket.service.gateway import Gateway
+    from rucket.wire.s3.protocol.operation import S3Request
+
+Headers = list[tuple[str, str]]
+
+
+def pending_action_headers(
+    snapshot: Snapshot,
+    request: S3Request,
+    gateway: Gateway,
+    bucket: BucketInfo,
+    metadata: ObjectMetadata,
+) -> Headers:
+    """The headers of the version that a request has found. Most have none."""
+    key = request.key or ""
+    headers: Headers = []
+    if LIFECYCLE in bucket.configurations and (
+        "versionId" not in request.query or _is_newest(snapshot, bucket, key, metadata)
+    ):
+        headers += expiration_headers(bucket, key, metadata)
+    status = _replication_status(snapshot, gateway, bucket, key, metadata)
+    if status is not None:
+        headers.append((REPLICATION_STATUS, status))
+    origin = metadata.replication_status
+    if origin.state == REPLICA and not origin.hlc and brings_replica(request.headers):
+        headers += [(ORIGINAL, original) for original in origin.regions]
+    if metadata.restoration is not None:
+        headers += _restore_headers(gateway, metadata)
+    return headers
+
+
+def _replication_status(
+    snapshot: Snapshot, gateway: Gateway, bucket: BucketInfo, key: str, metadata: ObjectMetadata
+) -> str | None:
+    """The worst status at other buckets and other regions."""
+    settings, found = gateway.settings, set()
+    if REPLICATION in bucket.configurations or metadata.replication_status.state == REPLICA:
+        found.add(replication_status(snapshot, bucket, key, metadata, settings.region))
+    if settings.other_regions:
+        found.add(arrival_status(snapshot, settings, bucket, key, metadata))
+    return next((status for status in WORST_FIRST if status in found), None)
+
+
+def _is_newest(snapshot: Snapshot, bucket: BucketInfo, key: str, metadata: ObjectMetadata) -> bool:
+    """Whether a version is the object of today."""
+    current = find_object(snapshot, bucket.bucket_id, key)
+    return current is not None and name_of(current) == name_of(metadata)
+
+
+def expiration_headers(bucket: BucketInfo, key: str, metadata: ObjectMetadata | None) -> Headers:
+    """When a current version will expire, if it will; None for one that no rule can be about."""
+    found = None if metadata is None else expiration_of(bucket, key, metadata)
+    if found is None or found[0] > LATEST_MS:
+        return []
+    date, rule_id = format_http_date(found[0]), uri_encode(found[1].encode())
+    return [("x-amz-expiration", f'expiry-date="{date}", rule-id="{rule_id}"')]
+
+
+def abort_headers(bucket: BucketInfo, key: str, initiated_ms: int) -> Headers:
+    """The date on which an incomplete upload will be ended, if it will."""
+    found = None
+    if LIFECYCLE in bucket.configurations:
+        found = abort_of(bucket, key, initiated_ms)
+    if found is None or found[0] > LATEST_MS:
+        return []
+    return [
+        ("x-amz-abort-date", format_http_date(found[0])),
+        ("x-amz-abort-rule-id", uri_encode(found[1].encode())),
+    ]
+
+
+def _restore_headers(gateway: Gateway, metadata: ObjectMetadata) -> Headers:
+    """Whether an archived object is being restored, or until when it is."""
+    now_ms = gateway.clock.wall_ms()
+    found = restoration_at(metadata, now_ms)
+    if found is None:
+        return []
+    if found.available_ms > now_ms:
+        return [("x-amz-restore", 'ongoing-request="true"')]
+    date = format_http_date(found.expires_ms)
+    return [("x-amz-restore", f'ongoing-request="false", expiry-date="{date}"')]

@@ -1,0 +1,170 @@
+"""The policy of a form upload: the limits of a browser's upload, signed by the form's author.
+
+The signature covers the policy, as base64, and nothing else; so each field has to fit a condition.
+Names of fields have no case. Source: S3 API Reference, "Creating a POST policy", "Authenticating
+requests: browser-based uploads using POST".
+"""
+
+from __future__ import annotations
+
+import base64
+import hmac
+import json
+import re
+from typing import TYPE_CHECKING, Any
+
+from rucket.model.dates import parse_iso8601
+from rucket.model.errors import (
+    AccessDenied,
+    InvalidAccessKeyId,
+    InvalidArgument,
+    InvalidPolicyDocument,
+    SignatureDoesNotMatch,
+)
+from rucket.service.authorization.requester import ANONYMOUS
+from rucket.service.gateway import signing_regions
+from rucket.service.identity.users import find_credentials
+from rucket.wire.sigv2.signature import sign as sign_by_version_2
+from rucket.wire.sigv4.signature import MalformedClaimError, parse_credential, sign, signing_key
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rucket.service.authorization.requester import Requester
+    from rucket.service.gateway import Gateway
+
+_POLICY = "policy"
+_SIGNATURE_FIELDS = frozenset(
+    {"awsaccesskeyid", "signature", "x-amz-algorithm", "x-amz-credential", "x-amz-signature"}
+)
+_UNCHECKED = frozenset(
+    {"awsaccesskeyid", "file", _POLICY, "signature", "submit", "x-amz-signature"}
+)
+# A checksum allows nothing: it only refuses.
+_UNCHECKED_PREFIXES = ("x-ignore-", "x-amz-checksum-")
+_NUMBERS = 2
+_ESCAPED = re.compile(r"\\(.)", re.DOTALL)
+_BEYOND_JSON = {"$": "$", "v": r"\u000b"}
+"""Escapes that S3 has in policies besides JSON's."""
+
+
+def authenticate_form(gateway: Gateway, fields: Mapping[str, str]) -> Requester:
+    """The requester who signed the policy of a form; a form without one is anonymous.
+
+    Raises:
+        AccessDenied: it isn't signed.
+        InvalidArgument: something of the signature is missing.
+        InvalidAccessKeyId, SignatureDoesNotMatch: it is wrong.
+    """
+    policy = fields.get(_POLICY)
+    is_version_4 = "x-amz-credential" in fields
+    if policy is None:
+        return ANONYMOUS
+    if _SIGNATURE_FIELDS.isdisjoint(fields):
+        raise AccessDenied
+    names = ("x-amz-signature", "x-amz-date") if is_version_4 else ("signature", "awsaccesskeyid")
+    for name in names:
+        if name not in fields:
+            message = f"Bucket POST must contain a field named '{name}'."
+            raise InvalidArgument(message, ArgumentName=name, ArgumentValue="")
+    access_key_id = fields.get("awsaccesskeyid", "")
+    scope = None
+    if is_version_4:
+        try:
+            scope = parse_credential(fields["x-amz-credential"], signing_regions(gateway.settings))
+        except MalformedClaimError as error:
+            raise InvalidArgument(str(error), ArgumentName="x-amz-credential") from error
+        access_key_id = scope.access_key_id
+    credentials = find_credentials(gateway, access_key_id)
+    if credentials is None:
+        raise InvalidAccessKeyId(AWSAccessKeyId=access_key_id)
+    secret = credentials.secret_access_key
+    if scope is None:
+        expected = sign_by_version_2(secret, policy)
+    else:
+        expected = sign(signing_key(secret, scope.day, scope.region, scope.service), policy)
+    if not hmac.compare_digest(expected.encode(), fields[names[0]].encode()):
+        raise SignatureDoesNotMatch(AWSAccessKeyId=access_key_id)
+    return credentials.requester
+
+
+def check_form_policy(
+    fields: Mapping[str, str], bucket: str, now_ms: int, size_bytes_max: int
+) -> tuple[int, int]:
+    """How small and how large the file may be, if all fields are as the policy wants them.
+
+    Args:
+        fields: by lower-case name; the key as it will be.
+        size_bytes_max: the limit where the policy has none.
+
+    Raises:
+        InvalidPolicyDocument: it is no policy.
+        AccessDenied: it has expired, or a field isn't as it wants it.
+    """
+    text = fields.get(_POLICY)
+    if text is None:
+        return 0, size_bytes_max
+    try:
+        policy = json.loads(_ESCAPED.sub(_as_json, base64.b64decode(text, validate=True).decode()))
+    except (ValueError, RecursionError) as error:
+        raise InvalidPolicyDocument("Invalid Policy: Invalid JSON.") from error
+    if not isinstance(policy, dict):
+        raise InvalidPolicyDocument("Invalid Policy: Invalid JSON.")
+    expiration, conditions = policy.get("expiration"), policy.get("conditions")
+    expires_ms = parse_iso8601(expiration) if isinstance(expiration, str) else None
+    if expires_ms is None:
+        raise InvalidPolicyDocument("Invalid Policy: Invalid 'expiration' value.")
+    if not isinstance(conditions, list) or not conditions:
+        raise InvalidPolicyDocument("Invalid Policy: missing or invalid 'conditions'.")
+    if expires_ms <= now_ms:
+        raise AccessDenied("Invalid according to Policy: Policy expired.")
+    found = {**fields, "bucket": bucket}
+    covered: set[str] = set()
+    size_range = 0, size_bytes_max
+    for condition in conditions:
+        if isinstance(condition, list) and len(condition) == 1 + _NUMBERS:
+            operator, first, second = condition
+            if str(operator).lower() == "content-length-range":
+                size_range = _size_range(first, second, size_bytes_max)
+                continue
+            covered.add(_check(found, str(operator).lower(), first, second))
+        elif isinstance(condition, dict) and condition:
+            for name, value in condition.items():
+                covered.add(_check(found, "eq", f"${name}", value))
+        else:
+            raise InvalidPolicyDocument("Invalid Policy: Invalid Simple-Condition.")
+    for name in found:
+        if name not in covered | _UNCHECKED and not name.startswith(_UNCHECKED_PREFIXES):
+            raise AccessDenied(f"Invalid according to Policy: Extra input fields: {name}")
+    return size_range
+
+
+def _as_json(escape: re.Match[str]) -> str:
+    return _BEYOND_JSON.get(escape[1], escape[0])
+
+
+def _check(fields: Mapping[str, str], operator: str, name: Any, value: Any) -> str:
+    """The name of the field that fits a condition."""
+    if not isinstance(name, str) or not name.startswith("$") or not isinstance(value, str):
+        raise InvalidPolicyDocument("Invalid Policy: Invalid Simple-Condition.")
+    field = name[1:].lower()
+    found = fields.get(field, "")
+    if operator not in ("eq", "starts-with"):
+        raise InvalidPolicyDocument(f"Invalid Policy: Unknown condition '{operator}'.")
+    # Several types count as a list, each of which has to begin so.
+    listed = re.split(r",\s*", found) if field == "content-type" else [found]
+    begins = all(item.startswith(value) for item in listed)
+    if not (found == value if operator == "eq" else begins):
+        shown = json.dumps([operator, name, value])
+        raise AccessDenied(f"Invalid according to Policy: Policy Condition failed: {shown}")
+    return field
+
+
+def _size_range(first: Any, second: Any, size_bytes_max: int) -> tuple[int, int]:
+    try:
+        least, most = int(first), int(second)
+    except (TypeError, ValueError, OverflowError) as error:
+        raise InvalidPolicyDocument("Invalid Policy: Invalid content-length-range.") from error
+    if not 0 <= least <= most:
+        raise InvalidPolicyDocument("Invalid Policy: Invalid content-length-range.")
+    return least, min(most, size_bytes_max)

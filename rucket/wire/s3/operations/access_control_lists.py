@@ -1,0 +1,79 @@
+"""The operations on ACLs. Source: S3 API Reference, "GetBucketAcl", "PutBucketAcl", "GetObjectAcl",
+"PutObjectAcl".
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket.model.configurations import ACL
+from rucket.model.errors import InvalidRequest
+from rucket.service.authorization.access_control_list import stored_acl
+from rucket.service.s3 import buckets
+from rucket.service.s3.new_objects import make_acl
+from rucket.service.s3.versions import change_object
+from rucket.state.commands import ObjectChanges
+from rucket.wire.s3.objects.object_request import (
+    accessible_version,
+    bucket_of,
+    key_of,
+    reading_access,
+    requested_version,
+)
+from rucket.wire.s3.protocol.access_control import (
+    ACL_SIZE_BYTES_MAX,
+    acl_of_document,
+    acl_of_headers,
+    write_acl,
+)
+from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
+
+if TYPE_CHECKING:
+    from rucket.service.gateway import Gateway
+    from rucket.service.s3.new_objects import RequestedAcl
+
+
+async def get_bucket_acl(request: S3Request, gateway: Gateway) -> S3Response:
+    """The grants on a bucket."""
+    bucket = bucket_of(gateway, request, "s3:GetBucketAcl")
+    acl = stored_acl(bucket.configurations.get(ACL), bucket.owner_id)
+    return xml_response(write_acl(gateway, bucket.owner_id, acl))
+
+
+async def put_bucket_acl(request: S3Request, gateway: Gateway) -> S3Response:
+    """Replaces the ACL of a bucket."""
+    bucket = bucket_of(gateway, request, "s3:PutBucketAcl")
+    requested = await _requested(request, gateway, bucket.owner_id)
+    document = make_acl(bucket, bucket.owner_id, requested)
+    await buckets.put_configuration(gateway, bucket, ACL, document)
+    return S3Response()
+
+
+async def get_object_acl(request: S3Request, gateway: Gateway) -> S3Response:
+    """The grants on a version of an object."""
+    access = reading_access(request, "s3:GetObjectAcl")
+    metadata, _ = accessible_version(request, gateway, access)
+    acl = stored_acl(metadata.acl, metadata.owner_id)
+    return xml_response(write_acl(gateway, metadata.owner_id, acl))
+
+
+async def put_object_acl(request: S3Request, gateway: Gateway) -> S3Response:
+    """Replaces the ACL of a version of an object."""
+    access = reading_access(request, "s3:PutObjectAcl")
+    metadata, bucket = accessible_version(request, gateway, access)
+    requested = await _requested(request, gateway, metadata.owner_id)
+    acl = make_acl(bucket, metadata.owner_id, requested)
+    if acl is not None:
+        changes = ObjectChanges(acl=acl)
+        await change_object(gateway, bucket, key_of(request), requested_version(request), changes)
+    return S3Response()
+
+
+async def _requested(request: S3Request, gateway: Gateway, owner_id: str) -> RequestedAcl:
+    """The ACL in the headers or in the body, of which there has to be one."""
+    requested = acl_of_headers(request.headers, gateway)
+    document = await read_small(request.body, ACL_SIZE_BYTES_MAX)
+    if requested and document:
+        raise InvalidRequest("This request does not support content")
+    return requested or acl_of_document(document, gateway, owner_id)

@@ -1,0 +1,60 @@
+"""GetBucketEncryption and PutBucketEncryption. Source: S3 API Reference, the pages of both."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket.model.errors import MalformedXML, ServerSideEncryptionConfigurationNotFoundError
+from rucket.service.s3.buckets import put_configuration
+from rucket.wire.s3.objects.object_request import bucket_of
+from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
+from rucket.wire.s3.protocol.server_side_encryption import (
+    BLOCKABLE,
+    BUCKET_CONFIGURATION,
+    SSE_S3,
+    check_bucket_method,
+)
+from rucket.wire.xml.reader import (
+    BUCKET_ENCRYPTION_SIZE_BYTES_MAX,
+    read_server_side_encryption_configuration,
+)
+from rucket.wire.xml.writer import write_server_side_encryption_configuration
+
+if TYPE_CHECKING:
+    from rucket.service.gateway import Gateway
+
+
+async def get_bucket_encryption(request: S3Request, gateway: Gateway) -> S3Response:
+    """How objects are encrypted that are written to the bucket.
+
+    A bucket that says nothing of it has S3's default, SSE-S3, where this server encrypts every
+    object; elsewhere it has none, as buckets of S3 had none before 2023.
+    """
+    bucket = bucket_of(gateway, request, "s3:GetEncryptionConfiguration")
+    document = bucket.configurations.get(BUCKET_CONFIGURATION)
+    if document is None:
+        if not gateway.encryption.is_on:
+            raise ServerSideEncryptionConfigurationNotFoundError(BucketName=bucket.name)
+        document = write_server_side_encryption_configuration(SSE_S3, is_bucket_key_enabled=False)
+    return xml_response(document)
+
+
+async def put_bucket_encryption(request: S3Request, gateway: Gateway) -> S3Response:
+    """Has every object encrypted that is written to the bucket from now on."""
+    bucket = bucket_of(gateway, request, "s3:PutEncryptionConfiguration")
+    configuration = read_server_side_encryption_configuration(
+        await read_small(request.body, BUCKET_ENCRYPTION_SIZE_BYTES_MAX)
+    )
+    if not set(configuration.blocked) <= BLOCKABLE:
+        raise MalformedXML
+    if configuration.algorithm:
+        check_bucket_method(gateway, configuration.algorithm, configuration.kms_key_id)
+    document = write_server_side_encryption_configuration(
+        configuration.algorithm or (SSE_S3 if gateway.encryption.is_on else ""),
+        kms_key_id=configuration.kms_key_id,
+        is_bucket_key_enabled=configuration.is_bucket_key_enabled,
+        blocked=configuration.blocked,
+    )
+    await put_configuration(gateway, bucket, BUCKET_CONFIGURATION, document)
+    return S3Response()

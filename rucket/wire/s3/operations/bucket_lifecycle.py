@@ -1,0 +1,69 @@
+"""GetBucketLifecycleConfiguration and PutBucketLifecycleConfiguration. Source: S3 API Reference,
+the pages of both.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from rucket.model.configurations import (
+    LIFECYCLE,
+    LifecycleConfiguration,
+    StoredLifecycle,
+    encode_configuration,
+    find_configuration,
+)
+from rucket.model.errors import InvalidArgument, NoSuchLifecycleConfiguration
+from rucket.service.s3 import buckets
+from rucket.wire.s3.objects.object_request import bucket_of
+from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
+from rucket.wire.s3.validation.configuration_checks import check_lifecycle
+from rucket.wire.xml.configurations import (
+    CONFIGURATION_SIZE_BYTES_MAX,
+    read_configuration,
+    write_configuration,
+)
+
+if TYPE_CHECKING:
+    from rucket.service.gateway import Gateway
+
+_ROOT = "LifecycleConfiguration"
+_MINIMUM_SIZE = "x-amz-transition-default-minimum-object-size"
+_USUAL_MINIMUM_SIZE = "all_storage_classes_128K"
+
+
+async def get_bucket_lifecycle(request: S3Request, gateway: Gateway) -> S3Response:
+    """The rules of a bucket."""
+    bucket = bucket_of(gateway, request, "s3:GetLifecycleConfiguration")
+    found = find_configuration(bucket, LIFECYCLE, StoredLifecycle)
+    if found is None:
+        raise NoSuchLifecycleConfiguration(BucketName=bucket.name)
+    document = write_configuration(LifecycleConfiguration(rule=found.rule), _ROOT)
+    return xml_response(document, _minimum_size(found))
+
+
+async def put_bucket_lifecycle(request: S3Request, gateway: Gateway) -> S3Response:
+    """Replaces the rules of a bucket. Unless they say otherwise, small objects keep their class.
+    Terraform and Pulumi wait until they read back their setting of that.
+    """
+    bucket = bucket_of(gateway, request, "s3:PutLifecycleConfiguration")
+    document = await read_small(request.body, CONFIGURATION_SIZE_BYTES_MAX)
+    wanted = read_configuration(document, _ROOT, LifecycleConfiguration)
+    checked = check_lifecycle(wanted, bucket, gateway)
+    size = request.headers.get(_MINIMUM_SIZE) or _USUAL_MINIMUM_SIZE
+    try:
+        stored = msgspec.convert(
+            {"Rule": checked.rule, "TransitionDefaultMinimumObjectSize": size}, StoredLifecycle
+        )
+    except msgspec.ValidationError as error:
+        raise InvalidArgument(ArgumentName=_MINIMUM_SIZE, ArgumentValue=size) from error
+    await buckets.put_configuration(gateway, bucket, LIFECYCLE, encode_configuration(stored))
+    return S3Response(headers=_minimum_size(stored))
+
+
+def _minimum_size(stored: StoredLifecycle) -> list[tuple[str, str]]:
+    size = stored.transition_default_minimum_object_size
+    return [] if size is None else [(_MINIMUM_SIZE, size)]

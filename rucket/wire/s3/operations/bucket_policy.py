@@ -1,0 +1,59 @@
+"""The operations on bucket policies. Source: S3 API Reference, "GetBucketPolicy",
+"PutBucketPolicy", "GetBucketPolicyStatus".
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket.model.configurations import (
+    POLICY,
+    PUBLIC_ACCESS_BLOCK,
+    PublicAccessBlock,
+    find_configuration,
+)
+from rucket.model.errors import AccessDenied, NoSuchBucketPolicy
+from rucket.service.authorization.bucket_policy import (
+    POLICY_SIZE_BYTES_MAX,
+    check_policy,
+    read_policy,
+)
+from rucket.service.s3 import buckets
+from rucket.wire.s3.objects.object_request import bucket_of
+from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
+from rucket.wire.xml.writer import boolean_element, document
+
+if TYPE_CHECKING:
+    from rucket.service.gateway import Gateway
+
+_NO_CONTENT = 204
+
+
+async def get_bucket_policy(request: S3Request, gateway: Gateway) -> S3Response:
+    """The policy, to the byte."""
+    document = bucket_of(gateway, request, "s3:GetBucketPolicy").configurations.get(POLICY)
+    if document is None:
+        raise NoSuchBucketPolicy(BucketName=request.bucket or "")
+    return S3Response(headers=[("content-type", "application/json")], body=document)
+
+
+async def put_bucket_policy(request: S3Request, gateway: Gateway) -> S3Response:
+    """Replaces the policy, from the next request on."""
+    bucket = bucket_of(gateway, request, "s3:PutBucketPolicy")
+    document = await read_small(request.body, POLICY_SIZE_BYTES_MAX + 1)
+    policy = check_policy(document, bucket.name)
+    block = find_configuration(bucket, PUBLIC_ACCESS_BLOCK, PublicAccessBlock)
+    if policy.is_public and block is not None and block.block_public_policy:
+        raise AccessDenied("Public policies are prevented by BlockPublicPolicy of this bucket.")
+    await buckets.put_configuration(gateway, bucket, POLICY, document)
+    return S3Response(_NO_CONTENT)
+
+
+async def get_bucket_policy_status(request: S3Request, gateway: Gateway) -> S3Response:
+    """Whether the bucket is public by its policy."""
+    found = bucket_of(gateway, request, "s3:GetBucketPolicyStatus").configurations.get(POLICY)
+    if found is None:
+        raise NoSuchBucketPolicy(BucketName=request.bucket or "")
+    is_public = boolean_element("IsPublic", read_policy(found).is_public)
+    return xml_response(document("PolicyStatus", is_public))

@@ -1,0 +1,53 @@
+"""GetBucketReplication and PutBucketReplication. Source: S3 API Reference, the pages of both."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket.model.configurations import find_configuration
+from rucket.model.errors import ReplicationConfigurationNotFoundError
+from rucket.model.replication import REPLICATION, ReplicationConfiguration, StoredReplication
+from rucket.service.authorization.decision import authorize_account
+from rucket.service.authorization.policy_conditions import KnownBesides
+from rucket.service.bucket_replication.configuring import put_rules
+from rucket.wire.s3.objects.object_request import bucket_of
+from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
+from rucket.wire.s3.protocol.request_conditions import access_of
+from rucket.wire.s3.validation.replication_checks import check_replication
+from rucket.wire.xml.configurations import (
+    CONFIGURATION_SIZE_BYTES_MAX,
+    read_configuration,
+    write_configuration,
+)
+
+if TYPE_CHECKING:
+    from rucket.service.gateway import Gateway
+
+_ROOT = "ReplicationConfiguration"
+
+
+async def get_bucket_replication(request: S3Request, gateway: Gateway) -> S3Response:
+    """The rules of a bucket."""
+    bucket = bucket_of(gateway, request, "s3:GetReplicationConfiguration")
+    found = find_configuration(bucket, REPLICATION, StoredReplication)
+    if found is None:
+        raise ReplicationConfigurationNotFoundError(BucketName=bucket.name)
+    return xml_response(write_configuration(found.configuration, _ROOT))
+
+
+async def put_bucket_replication(request: S3Request, gateway: Gateway) -> S3Response:
+    """Replaces the rules of a bucket."""
+    bucket = bucket_of(gateway, request, "s3:PutReplicationConfiguration")
+    document = await read_small(request.body, CONFIGURATION_SIZE_BYTES_MAX)
+    wanted = read_configuration(document, _ROOT, ReplicationConfiguration)
+    if request.requester.identity is not None:
+        # Replication reads and writes in the account's name, whichever user has set it up.
+        known = KnownBesides(
+            access_of(request, "s3:PutReplicationConfiguration").known,
+            "iam:passedtoservice",
+            "s3.amazonaws.com",
+        )
+        authorize_account(request.requester, "iam:PassRole", wanted.role, known)
+    await put_rules(gateway, bucket, check_replication(wanted, bucket, gateway))
+    return S3Response()

@@ -1,0 +1,63 @@
+"""GetBucketVersioning and PutBucketVersioning. Source: S3 API Reference, the pages of both."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Literal
+
+import msgspec
+
+from rucket.model.configurations import Configuration
+from rucket.model.errors import (
+    IllegalVersioningConfigurationException,
+    InvalidBucketState,
+    OperationNotImplemented,
+)
+from rucket.model.replication import REPLICATION
+from rucket.service.s3 import buckets
+from rucket.state.object_versions import VERSIONING_ENABLED
+from rucket.wire.s3.objects.object_request import bucket_of
+from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
+from rucket.wire.xml.configurations import (
+    CONFIGURATION_SIZE_BYTES_MAX,
+    read_configuration,
+    write_configuration,
+)
+
+if TYPE_CHECKING:
+    from rucket.service.gateway import Gateway
+
+_ROOT = "VersioningConfiguration"
+
+
+class _VersioningConfiguration(Configuration, frozen=True):
+    mfa_delete: Literal["Enabled", "Disabled"] | None = None
+    status: Literal["Enabled", "Suspended"] | None = None
+
+
+async def get_bucket_versioning(request: S3Request, gateway: Gateway) -> S3Response:
+    """Empty for a bucket that never had versions."""
+    bucket = bucket_of(gateway, request, "s3:GetBucketVersioning")
+    configuration = msgspec.convert(
+        {"Status": bucket.versioning} if bucket.versioning else {}, _VersioningConfiguration
+    )
+    return xml_response(write_configuration(configuration, _ROOT))
+
+
+async def put_bucket_versioning(request: S3Request, gateway: Gateway) -> S3Response:
+    """Enables or suspends versioning."""
+    bucket = bucket_of(gateway, request, "s3:PutBucketVersioning")
+    document = await read_small(request.body, CONFIGURATION_SIZE_BYTES_MAX)
+    wanted = read_configuration(document, _ROOT, _VersioningConfiguration)
+    if wanted.mfa_delete == "Enabled" or "x-amz-mfa" in request.headers:
+        raise OperationNotImplemented("MFA Delete isn't implemented.")
+    if wanted.status is None:
+        raise IllegalVersioningConfigurationException
+    if REPLICATION in bucket.configurations and wanted.status != VERSIONING_ENABLED:
+        raise InvalidBucketState(
+            "A replication configuration is present on this bucket, so you cannot change the "
+            "versioning state. To change the versioning state, first delete the replication "
+            "configuration."
+        )
+    await buckets.put_versioning(gateway, bucket, wanted.status)
+    return S3Response()

@@ -1,0 +1,121 @@
+"""CreateBucket, DeleteBucket, HeadBucket, GetBucketLocation and ListBuckets. Source: S3 API
+Reference, the page of each.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket.model.configurations import Tag, Tagging, TagSet
+from rucket.model.errors import AccessDenied, InvalidArgument
+from rucket.model.names import REGION_NAME
+from rucket.service.authorization.decision import OBJECT_WRITER, OWNER_ENFORCED, OWNER_PREFERRED
+from rucket.service.authorization.identity_policy import LIST_BUCKETS
+from rucket.service.s3 import buckets
+from rucket.service.s3.continuation_tokens import make_token, read_token
+from rucket.wire.s3.objects.object_request import bucket_of
+from rucket.wire.s3.protocol.access_control import acl_of_headers
+from rucket.wire.s3.protocol.addresses import address_of, arn_header
+from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.listings import parse_limit
+from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
+from rucket.wire.s3.protocol.request_conditions import access_of
+from rucket.wire.s3.validation.configuration_checks import BUCKET_TAGS_MAX, check_tags
+from rucket.wire.xml.reader import CREATE_BUCKET_SIZE_BYTES_MAX, read_create_bucket_configuration
+from rucket.wire.xml.writer import write_list_all_my_buckets, write_location_constraint
+
+if TYPE_CHECKING:
+    from rucket.service.gateway import Gateway
+
+_LOCK = "x-amz-bucket-object-lock-enabled"
+_OWNERSHIP = "x-amz-object-ownership"
+BUCKETS_MAX = 10_000
+
+
+async def create_bucket(request: S3Request, gateway: Gateway) -> S3Response:
+    """Makes a bucket that belongs to the requester."""
+    assert request.bucket is not None
+    if request.requester.is_anonymous:
+        raise AccessDenied
+    document = await read_small(request.body, CREATE_BUCKET_SIZE_BYTES_MAX)
+    configuration = read_create_bucket_configuration(document)
+    tags = tuple(Tag(key=key, value=value) for key, value in configuration.tags)
+    check_tags(tags, BUCKET_TAGS_MAX)
+    await buckets.create_bucket(
+        gateway,
+        request.requester,
+        request.bucket,
+        configuration.location_constraint or "",
+        acl_of_headers(request.headers, gateway),
+        object_ownership=_ownership(request),
+        is_locked=request.headers.get(_LOCK, "").lower() == "true",
+        tagging=Tagging(tag_set=TagSet(tag=tags)) if tags else None,
+        known=access_of(request, "s3:CreateBucket").known,
+    )
+    is_named_by_host = request.raw_path == "/"
+    location = address_of(request, gateway.settings) if is_named_by_host else f"/{request.bucket}"
+    return S3Response(headers=[("location", location), arn_header(request.bucket)])
+
+
+def _ownership(request: S3Request) -> str:
+    """The object ownership of the bucket; empty where the request has none."""
+    ownership = request.headers.get(_OWNERSHIP, "")
+    if ownership not in ("", OWNER_ENFORCED, OWNER_PREFERRED, OBJECT_WRITER):
+        raise InvalidArgument(ArgumentName=_OWNERSHIP, ArgumentValue=ownership)
+    return ownership
+
+
+async def delete_bucket(request: S3Request, gateway: Gateway) -> S3Response:
+    """Removes an empty bucket."""
+    assert request.bucket is not None
+    await buckets.delete_bucket(gateway, access_of(request, "s3:DeleteBucket"), request.bucket)
+    return S3Response(status=204)
+
+
+async def head_bucket(request: S3Request, gateway: Gateway) -> S3Response:
+    """Answers that the bucket exists. Its region is in every answer about a bucket."""
+    bucket = bucket_of(gateway, request, "s3:ListBucket")
+    return xml_response(b"", [arn_header(bucket.name)])
+
+
+async def get_bucket_location(request: S3Request, gateway: Gateway) -> S3Response:
+    """The region in which the bucket was made."""
+    bucket = bucket_of(gateway, request, "s3:GetBucketLocation")
+    location = buckets.location_constraint_of(gateway, bucket)
+    return xml_response(write_location_constraint(location))
+
+
+async def list_buckets(request: S3Request, gateway: Gateway) -> S3Response:
+    """The requester's buckets, by name.
+
+    Raises:
+        InvalidArgument: no region can have the requested name.
+    """
+    region = request.query.single("bucket-region") or ""
+    if region and not REGION_NAME.fullmatch(region):
+        raise InvalidArgument(
+            f"Argument value {region} is not a valid AWS Region",
+            ArgumentName="bucket-region",
+            ArgumentValue=region,
+        )
+    token = request.query.single("continuation-token")
+    limit = parse_limit(request.query, "max-buckets", default=BUCKETS_MAX, at_least=1)
+    page = await buckets.list_buckets(
+        gateway,
+        request.requester,
+        prefix=request.query.single("prefix") or "",
+        region=region,
+        after=read_token(token) if token else "",
+        limit=limit,
+        known=access_of(request, LIST_BUCKETS).known,
+    )
+    return xml_response(
+        write_list_all_my_buckets(
+            request.requester.canonical_id,
+            request.requester.display_name,
+            page.buckets,
+            gateway.settings.region,
+            prefix=request.query.single("prefix") or None,
+            next_token=None if page.next_after is None else make_token(page.next_after),
+        )
+    )

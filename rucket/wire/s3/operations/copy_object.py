@@ -1,0 +1,172 @@
+"""CopyObject. Source: S3 API Reference, CopyObject."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from rucket.model.checksums import ChecksumAlgorithm, ChecksumType
+from rucket.model.encryption import hides_content
+from rucket.model.errors import InvalidArgument, InvalidRequest
+from rucket.model.version_ids import NULL_VERSION_ID
+from rucket.service.s3 import copying
+from rucket.service.s3.copying import CopyPlan, NewChecksum
+from rucket.service.s3.new_objects import new_metadata
+from rucket.wire.http.headers import REDIRECT_LOCATION
+from rucket.wire.s3.objects.copy_request import CopySourceRequest
+from rucket.wire.s3.objects.object_reading import version_headers
+from rucket.wire.s3.objects.object_request import (
+    authorize_copied_tags,
+    bucket_of,
+    describe_object,
+    key_of,
+    write_condition,
+)
+from rucket.wire.s3.objects.pending_actions import expiration_headers
+from rucket.wire.s3.protocol.checksums import DEFAULT_ALGORITHM, ComputedChecksum, parse_algorithm
+from rucket.wire.s3.protocol.operation import S3Response, xml_response
+from rucket.wire.s3.protocol.request_contents import check_contents
+from rucket.wire.s3.protocol.server_side_encryption import (
+    BUCKET_CONFIGURATION,
+    encryption_headers,
+    encryption_of_write,
+    says_encryption,
+)
+from rucket.wire.xml.writer import write_copy
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rucket.model.records import BucketInfo, ObjectMetadata
+    from rucket.service.gateway import Gateway
+    from rucket.wire.s3.protocol.operation import S3Request
+
+_METADATA_DIRECTIVE = "x-amz-metadata-directive"
+_TAGGING_DIRECTIVE = "x-amz-tagging-directive"
+_ALGORITHM = "x-amz-checksum-algorithm"
+_COPY = "COPY"
+_REPLACE = "REPLACE"
+
+
+async def copy_object(request: S3Request, gateway: Gateway) -> S3Response:
+    """Makes an object of another one's bytes, with its description or a new one."""
+    bucket = bucket_of(gateway, request, "s3:PutObject")
+    await check_contents(request, "CopyObject")
+    copies_tags = _directive(request.headers, _TAGGING_DIRECTIVE) == _COPY
+    source_request = CopySourceRequest(request, gateway.settings, copies_tags=copies_tags)
+    plan = _Plan(request, gateway, bucket, source_request)
+    stored = await copying.copy_object(
+        gateway,
+        source_request.find,
+        bucket,
+        key_of(request),
+        plan,
+        write_condition(request.headers),
+        await encryption_of_write(request, gateway, bucket),
+    )
+    versions = version_headers(stored)
+    if bucket.versioning and not versions:
+        versions = [("x-amz-version-id", NULL_VERSION_ID)]  # which PutObject doesn't say
+    headers = [
+        *versions,
+        *source_request.headers,
+        *encryption_headers(stored.encryption, request, gateway.settings),
+        *expiration_headers(bucket, key_of(request), stored.metadata),
+    ]
+    document = write_copy("CopyObjectResult", stored.etag, stored.modified_ms, stored.checksum)
+    return xml_response(document, headers)
+
+
+class _Plan:
+    """The copy that the request makes of any source that is found."""
+
+    def __init__(
+        self,
+        request: S3Request,
+        gateway: Gateway,
+        bucket: BucketInfo,
+        source_request: CopySourceRequest,
+    ) -> None:
+        headers = request.headers
+        self._request = request
+        self._gateway = gateway
+        self._bucket = bucket
+        self._source_request = source_request
+        self._description = describe_object(request, gateway, bucket)
+        self._replaces_metadata = _directive(headers, _METADATA_DIRECTIVE) == _REPLACE
+        self._replaces_tags = _directive(headers, _TAGGING_DIRECTIVE) == _REPLACE
+        self._algorithm: ChecksumAlgorithm | None = None
+        if _ALGORITHM in headers:
+            self._algorithm = parse_algorithm(headers[_ALGORITHM], _ALGORITHM)
+        source = source_request.source
+        self._is_illegal = (
+            (source.bucket, source.key) == (request.bucket, request.key)
+            and source.version_id is None
+            and not self._replaces_metadata
+            and not self._replaces_tags
+            and not says_encryption(headers)
+            and REDIRECT_LOCATION not in headers
+            and "x-amz-storage-class" not in headers
+            and BUCKET_CONFIGURATION not in bucket.configurations  # it may have changed since
+        )
+
+    def __call__(self, source: ObjectMetadata) -> CopyPlan:
+        self._source_request.check(source)
+        is_changed = hides_content(
+            source.encryption
+        )  # the copy is under the key that is usual here
+        if self._is_illegal and not is_changed and self._algorithm in (None, _algorithm_of(source)):
+            raise InvalidRequest(
+                "This copy request is illegal because it is trying to copy an object to itself "
+                "without changing the object's metadata, storage class, website redirect location "
+                "or encryption attributes."
+            )
+        description = self._description
+        if not self._replaces_metadata:
+            description = msgspec.structs.replace(
+                description,
+                content_headers=self._content_headers_of(source),
+                user_metadata=source.user_metadata,
+            )
+        if not self._replaces_tags:
+            authorize_copied_tags(self._request, self._bucket, source.tags)
+            description = msgspec.structs.replace(description, tags=source.tags)
+        metadata = new_metadata(self._gateway, self._bucket, self._request.requester, description)
+        return CopyPlan(metadata, self._new_checksum(source))
+
+    def _content_headers_of(self, source: ObjectMetadata) -> dict[str, str]:
+        """The headers of the source, but for its website redirect, which each object has for
+        itself.
+        """
+        kept = {**source.content_headers}
+        kept.pop(REDIRECT_LOCATION, None)
+        asked = self._description.content_headers.get(REDIRECT_LOCATION)
+        return kept if asked is None else {**kept, REDIRECT_LOCATION: asked}
+
+    def _new_checksum(self, source: ObjectMetadata) -> NewChecksum | None:
+        """In the algorithm of the source, if the request names none; None where it is there."""
+        own = _algorithm_of(source)
+        algorithm = self._algorithm or own or DEFAULT_ALGORITHM
+        if (
+            algorithm is own
+            and source.checksum is not None
+            and source.checksum.type == ChecksumType.FULL_OBJECT.value
+        ):
+            return None
+        return lambda: ComputedChecksum(algorithm)
+
+
+def _algorithm_of(source: ObjectMetadata) -> ChecksumAlgorithm | None:
+    return None if source.checksum is None else ChecksumAlgorithm(source.checksum.algorithm)
+
+
+def _directive(headers: Mapping[str, str], name: str) -> str:
+    directive = headers.get(name, _COPY)
+    if directive not in (_COPY, _REPLACE):
+        raise InvalidArgument(
+            "Unknown metadata directive." if name == _METADATA_DIRECTIVE else "",
+            ArgumentName=name,
+            ArgumentValue=directive,
+        )
+    return directive

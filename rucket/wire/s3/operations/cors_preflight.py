@@ -1,0 +1,28 @@
+"""The preflight request of browsers. Source: S3 API Reference, "OPTIONS object"."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket.model.errors import AccessForbidden, BadRequest
+from rucket.wire.s3.protocol.cors import cors_headers
+from rucket.wire.s3.protocol.operation import S3Request, S3Response
+
+if TYPE_CHECKING:
+    from rucket.service.gateway import Gateway
+
+
+async def cors_preflight(request: S3Request, gateway: Gateway) -> S3Response:
+    """Answers whether a page may send its request; the headers are those of every answer."""
+    if "origin" not in request.headers or "access-control-request-method" not in request.headers:
+        raise BadRequest(
+            "Insufficient information. Origin and Access-Control-Request-Method request headers "
+            "are needed."
+        )
+    if not cors_headers(gateway, request.bucket, request.method, request.headers):
+        raise AccessForbidden(
+            "CORSResponse: This CORS request is not allowed.",
+            Method=request.headers["access-control-request-method"],
+            ResourceType="BUCKET" if request.key is None else "OBJECT",
+        )
+    return S3Response()

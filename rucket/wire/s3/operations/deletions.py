@@ -1,0 +1,152 @@
+"""DeleteObject and DeleteObjects. Source: S3 API Reference, the pages of both."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from rucket.model.configurations import LOGGING
+from rucket.model.errors import AccessDenied, InvalidArgument, S3Error
+from rucket.model.names import check_object_key
+from rucket.model.version_ids import parse_version_id
+from rucket.service.authorization.decision import authorize
+from rucket.service.s3 import objects
+from rucket.service.s3.buckets import existing_bucket
+from rucket.service.s3.objects import Deletion
+from rucket.state.commands import DeleteCondition
+from rucket.wire.http.headers import parse_number
+from rucket.wire.http.timestamps import parse_http_date
+from rucket.wire.s3.objects.object_request import (
+    bucket_of,
+    bypasses_governance,
+    is_replicated,
+    key_of,
+    requested_version,
+)
+from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.common_headers import ORDINARY_HEADERS
+from rucket.wire.s3.protocol.error_document import message_of, status_of
+from rucket.wire.s3.protocol.operation import S3Response, xml_response
+from rucket.wire.s3.protocol.request_conditions import access_of
+from rucket.wire.s3.protocol.request_observer import DeletedKey
+from rucket.wire.xml.reader import DELETE_SIZE_BYTES_MAX, ObjectToDelete, read_delete
+from rucket.wire.xml.writer import write_delete
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rucket.model.records import BucketInfo
+    from rucket.service.gateway import Gateway
+    from rucket.wire.s3.protocol.operation import S3Request
+
+_NO_CONTENT = 204
+_ETAG = "if-match"
+_SIZE = "x-amz-if-match-size"
+_LAST_MODIFIED = "x-amz-if-match-last-modified-time"
+_KEYS_PER_SLICE = 20
+
+
+async def delete_object(request: S3Request, gateway: Gateway) -> S3Response:
+    """Deletes an object, or a version of it, if it is there."""
+    version = requested_version(request)
+    action = "s3:DeleteObject" if version is None else "s3:DeleteObjectVersion"
+    bucket = bucket_of(gateway, request, action)
+    deletion = Deletion(
+        key_of(request), version=version, requester_id=request.requester.canonical_id
+    )
+    if not request.headers.keys() <= ORDINARY_HEADERS:
+        deletion = msgspec.structs.replace(
+            deletion,
+            condition=_condition(request.headers),
+            bypasses_governance=bypasses_governance(request, bucket),
+            is_replicated=is_replicated(request, bucket, "s3:ReplicateDelete"),
+        )
+    hides_replica = not deletion.is_replicated and version is None and bucket.versioning
+    delete = objects.hide_as_elsewhere if hides_replica else objects.delete_object
+    deleted = await delete(gateway, bucket, deletion)
+    headers = []
+    if deleted.version_id is not None:
+        headers.append(("x-amz-version-id", deleted.version_id))
+    if deleted.is_delete_marker:
+        headers.append(("x-amz-delete-marker", "true"))
+    return S3Response(_NO_CONTENT, headers)
+
+
+def _condition(headers: Mapping[str, str]) -> DeleteCondition:
+    etag, size, date = headers.get(_ETAG), headers.get(_SIZE), headers.get(_LAST_MODIFIED)
+    return DeleteCondition(
+        if_match=None if etag is None else etag.strip().strip('"'),
+        if_match_size_bytes=None if size is None else _size(size),
+        if_match_last_modified_s=None if date is None else _seconds(date),
+    )
+
+
+def _size(text: str) -> int:
+    size_bytes = parse_number(text)
+    if size_bytes is None:
+        raise InvalidArgument(ArgumentName=_SIZE, ArgumentValue=text)
+    return size_bytes
+
+
+def _seconds(text: str) -> int:
+    moment_ms = parse_http_date(text)
+    if moment_ms is None:
+        raise InvalidArgument(ArgumentName=_LAST_MODIFIED, ArgumentValue=text)
+    return moment_ms // 1000
+
+
+async def delete_objects(request: S3Request, gateway: Gateway) -> S3Response:
+    """Deletes up to 1,000 objects, each for itself; missing ones count as deleted."""
+    bucket = gateway.index.read(lambda snapshot: existing_bucket(snapshot, request.bucket or ""))
+    if request.requester.is_anonymous and not bucket.configurations:
+        raise AccessDenied
+    wanted = read_delete(await read_small(request.body, DELETE_SIZE_BYTES_MAX))
+    outcomes: dict[int, objects.DeletedObject | S3Error] = {}
+    deletions: dict[int, Deletion] = {}
+    for position, item in enumerate(wanted.objects):
+        try:
+            deletions[position] = _deletion(request, bucket, item)
+        except S3Error as error:
+            outcomes[position] = error
+        if position % _KEYS_PER_SLICE == _KEYS_PER_SLICE - 1:
+            # A policy may take a while for each of them.
+            await gateway.tasks.sleep(0)
+    deleted = await objects.delete_objects(gateway, bucket, list(deletions.values()))
+    outcomes.update(zip(deletions, deleted, strict=True))
+    results = [(item, outcomes[position]) for position, item in enumerate(wanted.objects)]
+    response = xml_response(write_delete(results, message_of, is_quiet=wanted.is_quiet))
+    if LOGGING in bucket.configurations:
+        response.deleted = [
+            DeletedKey(item.key, item.version_id or "", status_of(outcome), outcome.code)
+            if isinstance(outcome, S3Error)
+            else DeletedKey(item.key, item.version_id or "")
+            for item, outcome in results
+        ]
+    return response
+
+
+def _deletion(request: S3Request, bucket: BucketInfo, item: ObjectToDelete) -> Deletion:
+    """The deletion, if the sender may do it."""
+    check_object_key(item.key)
+    version = None if item.version_id is None else parse_version_id(item.version_id)
+    action = "s3:DeleteObject" if version is None else "s3:DeleteObjectVersion"
+    access = access_of(request, action, key=item.key, version_id=item.version_id, etag=item.etag)
+    authorize(access, bucket)
+    return Deletion(
+        item.key,
+        _condition_of(item),
+        version,
+        bypasses_governance=bypasses_governance(request, bucket, item.key),
+        requester_id=request.requester.canonical_id,
+    )
+
+
+def _condition_of(item: ObjectToDelete) -> DeleteCondition:
+    return DeleteCondition(
+        if_match=item.etag,
+        if_match_size_bytes=item.size_bytes,
+        if_match_last_modified_s=(
+            None if item.last_modified_ms is None else item.last_modified_ms // 1000
+        ),
+    )

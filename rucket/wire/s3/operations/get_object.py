@@ -1,0 +1,72 @@
+"""GetObject and HeadObject. Source: S3 API Reference, the pages of both."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket.service.reading import ContentStream
+from rucket.service.s3.buckets import existing_bucket
+from rucket.service.s3.objects import open_object
+from rucket.service.s3.versions import accessible_metadata, accessible_object
+from rucket.wire.s3.objects.object_reading import select_object
+from rucket.wire.s3.objects.object_request import reading_access, requested_version
+from rucket.wire.s3.objects.pending_actions import pending_action_headers
+from rucket.wire.s3.protocol.server_side_encryption import encryption_of_read
+
+if TYPE_CHECKING:
+    from rucket.model.records import BucketInfo, Content, ObjectMetadata
+    from rucket.ports.index import Snapshot
+    from rucket.service.gateway import Gateway
+    from rucket.wire.s3.protocol.operation import S3Request, S3Response
+
+
+async def get_object(request: S3Request, gateway: Gateway) -> S3Response:
+    """Sends an object, or a range or part of it."""
+    selection = select_object(request, gateway, "s3:GetObject")
+
+    access, version = reading_access(request, "s3:GetObject"), requested_version(request)
+
+    bucket: BucketInfo | None = None
+    pending_actions: list[tuple[str, str]] = []
+
+    def find(snapshot: Snapshot) -> tuple[ObjectMetadata, Content]:
+        nonlocal bucket, pending_actions
+        bucket = existing_bucket(snapshot, request.bucket or "")
+        found = accessible_object(snapshot, access, bucket, version)
+        pending_actions = pending_action_headers(snapshot, request, gateway, bucket, found[0])
+        return found
+
+    encryption = encryption_of_read(request, gateway)
+    opened = await open_object(gateway, find, selection, encryption)
+    response = selection.respond(opened.metadata, opened.span, bucket)
+    response.headers += pending_actions
+    if isinstance(opened.body, ContentStream):
+        assert opened.span is not None, "there is no stream of nothing"
+        response.headers.append(("content-length", str(opened.span.size_bytes)))
+    response.body = opened.body
+    return response
+
+
+async def head_object(request: S3Request, gateway: Gateway) -> S3Response:
+    """Answers as GetObject would, without the body."""
+    selection = select_object(request, gateway, "s3:GetObject")
+
+    access, version = reading_access(request, "s3:GetObject"), requested_version(request)
+
+    bucket: BucketInfo | None = None
+    pending_actions: list[tuple[str, str]] = []
+
+    def find(snapshot: Snapshot) -> ObjectMetadata:
+        nonlocal bucket, pending_actions
+        bucket = existing_bucket(snapshot, request.bucket or "")
+        metadata = accessible_metadata(snapshot, access, bucket, version)
+        pending_actions = pending_action_headers(snapshot, request, gateway, bucket, metadata)
+        return metadata
+
+    metadata = gateway.index.read(find)
+    span = selection(metadata)
+    response = selection.respond(metadata, span, bucket)
+    response.headers += pending_actions
+    if span is not None:
+        response.headers.append(("content-length", str(span.size_bytes)))
+    return response

@@ -1,0 +1,106 @@
+"""GetObjectAttributes. Source: S3 API Reference, "GetObjectAttributes"."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from rucket.model.errors import InvalidArgument, InvalidRequest
+from rucket.model.version_ids import version_id_of
+from rucket.service.s3.buckets import existing_bucket
+from rucket.service.s3.objects import modified_ms
+from rucket.service.s3.versions import accessible_metadata
+from rucket.wire.http.headers import parse_number
+from rucket.wire.http.timestamps import format_http_date
+from rucket.wire.s3.objects.object_request import reading_access, requested_version
+from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
+from rucket.wire.s3.protocol.server_side_encryption import check_customer_key
+from rucket.wire.xml.escaping import escape
+from rucket.wire.xml.writer import boolean_element, document
+
+if TYPE_CHECKING:
+    from rucket.model.records import Checksum, ObjectMetadata
+    from rucket.service.gateway import Gateway
+
+_HEADER: Final = "x-amz-object-attributes"
+_MAX_PARTS: Final = "x-amz-max-parts"
+_PART_MARKER: Final = "x-amz-part-number-marker"
+_PARTS_MAX: Final = 1000
+_ATTRIBUTES: Final = frozenset({"ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"})
+
+
+async def get_object_attributes(request: S3Request, gateway: Gateway) -> S3Response:
+    """The requested attributes of an object, or of a version of it, without its bytes."""
+    wanted = {name.strip() for name in request.headers.get(_HEADER, "").split(",")} - {""}
+    if not wanted:
+        raise InvalidRequest(f"Missing required header for this request: {_HEADER}")
+    if unknown := wanted - _ATTRIBUTES:
+        raise InvalidArgument(
+            "Invalid attribute name specified", ArgumentName=_HEADER, ArgumentValue=min(unknown)
+        )
+    limit, after = _number(request, _MAX_PARTS, _PARTS_MAX), _number(request, _PART_MARKER, 0)
+    version = requested_version(request)
+    with gateway.index.snapshot() as snapshot:
+        bucket = existing_bucket(snapshot, request.bucket or "")
+        # Without permission to read the object, its attributes aren't readable either.
+        accessible_metadata(snapshot, reading_access(request, "s3:GetObject"), bucket, version)
+        access = reading_access(request, "s3:GetObjectAttributes")
+        metadata = accessible_metadata(snapshot, access, bucket, version)
+    check_customer_key(request, gateway.settings, metadata.encryption)
+    elements = {
+        "ETag": f"<ETag>{escape(metadata.etag)}</ETag>",
+        "Checksum": _checksum(metadata.checksum),
+        "ObjectParts": _parts(metadata, after, min(limit, _PARTS_MAX)),
+        "StorageClass": f"<StorageClass>{metadata.storage_class}</StorageClass>",
+        "ObjectSize": f"<ObjectSize>{metadata.size_bytes}</ObjectSize>",
+    }
+    body = "".join(text for name, text in elements.items() if name in wanted)
+    headers = [("last-modified", format_http_date(modified_ms(metadata)))]
+    if not metadata.is_null_version:
+        headers.append(("x-amz-version-id", version_id_of(metadata)))
+    return xml_response(document("GetObjectAttributesResponse", body), headers)
+
+
+def _number(request: S3Request, name: str, default: int) -> int:
+    text = request.headers.get(name)
+    if text is None:
+        return default
+    number = parse_number(text, len("1000000000"))
+    if number is None:
+        raise InvalidArgument(ArgumentName=name, ArgumentValue=text)
+    return number
+
+
+def _value(checksum: Checksum) -> str:
+    name = f"Checksum{checksum.algorithm}"
+    return f"<{name}>{escape(checksum.value)}</{name}>"
+
+
+def _checksum(checksum: Checksum | None) -> str:
+    if checksum is None:
+        return ""
+    kind = f"<ChecksumType>{checksum.type}</ChecksumType>"
+    # How many parts it is made of, which HEAD says behind the digest, is in ObjectParts here.
+    digest = msgspec.structs.replace(checksum, value=checksum.value.partition("-")[0])
+    return f"<Checksum>{_value(digest)}{kind}</Checksum>"
+
+
+def _parts(metadata: ObjectMetadata, after: int, limit: int) -> str:
+    """Of an object that was uploaded at once S3 says nothing here."""
+    if not metadata.parts:
+        return ""
+    shown = [part for part in metadata.parts if part.part_number > after]
+    page = shown[:limit]
+    following = page[-1].part_number if page else after
+    parts = "".join(
+        f"<Part><PartNumber>{part.part_number}</PartNumber><Size>{part.size_bytes}</Size>"
+        f"{'' if part.checksum is None else _value(part.checksum)}</Part>"
+        for part in page
+    )
+    return (
+        f"<ObjectParts><PartsCount>{len(metadata.parts)}</PartsCount>"
+        f"<PartNumberMarker>{after}</PartNumberMarker>"
+        f"<NextPartNumberMarker>{following}</NextPartNumberMarker><MaxParts>{limit}</MaxParts>"
+        f"{boolean_element('IsTruncated', len(page) < len(shown))}{parts}</ObjectParts>"
+    )

@@ -1,0 +1,80 @@
+"""ListObjectVersions. Source: S3 API Reference, "ListObjectVersions"."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket.model.errors import InvalidArgument
+from rucket.model.records import NULL_VERSION
+from rucket.model.version_ids import parse_version_id
+from rucket.service.s3.version_listing import BEFORE_ALL, ListedVersion, VersionQuery, list_versions
+from rucket.state.object_versions import find_version, name_of
+from rucket.wire.s3.objects.object_request import bucket_of
+from rucket.wire.s3.protocol.listings import (
+    owners_of,
+    parse_limit,
+    parse_url_encoding,
+    restore_element,
+    wants_restores,
+)
+from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
+from rucket.wire.xml.writer import write_list_versions
+
+if TYPE_CHECKING:
+    from rucket.model.records import BucketInfo, VersionName
+    from rucket.service.gateway import Gateway
+
+
+async def list_object_versions(request: S3Request, gateway: Gateway) -> S3Response:
+    """A page of the versions and delete markers in a bucket."""
+    bucket = bucket_of(gateway, request, "s3:ListBucketVersions")
+    parameters = request.query
+    key_marker = parameters.single("key-marker") or ""
+    version_id_marker = parameters.single("version-id-marker")
+    if version_id_marker is not None and not key_marker:
+        raise InvalidArgument(
+            "A version-id marker cannot be specified without a key marker.",
+            ArgumentName="version-id-marker",
+            ArgumentValue=version_id_marker,
+        )
+    query = VersionQuery(
+        bucket_id=bucket.bucket_id,
+        prefix=parameters.single("prefix") or "",
+        delimiter=parameters.single("delimiter") or "",
+        key_marker=key_marker,
+        version_marker=_marker(gateway, bucket, key_marker, version_id_marker),
+        limit=parse_limit(parameters),
+    )
+    url_encoded = parse_url_encoding(parameters)
+    page = await list_versions(gateway, query)
+    listed = [entry for entry in page.entries if isinstance(entry, ListedVersion)]
+    owners = owners_of(gateway, request.requester, {each.metadata.owner_id for each in listed})
+    now_ms = request.received_ms if wants_restores(request) else None
+    return xml_response(
+        write_list_versions(
+            bucket.name,
+            query,
+            page,
+            owners,
+            version_id_marker or "",
+            lambda metadata: "" if now_ms is None else restore_element(metadata, now_ms),
+            url_encoded=url_encoded,
+        )
+    )
+
+
+def _marker(
+    gateway: Gateway, bucket: BucketInfo, key: str, version_id: str | None
+) -> VersionName | None:
+    """The version that a page starts after. The null version is looked for, since its id doesn't
+    say where it is; if it has gone, the page starts with the newest version of the key: better one
+    twice than one never.
+    """
+    if not version_id:
+        return None
+    marker = parse_version_id(version_id)
+    if marker != NULL_VERSION:
+        return marker
+    with gateway.index.snapshot() as snapshot:
+        found = find_version(snapshot, bucket.bucket_id, key, marker)
+    return BEFORE_ALL if found is None else name_of(found[0])

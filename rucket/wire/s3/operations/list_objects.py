@@ -1,0 +1,86 @@
+"""ListObjects, version 1, and ListObjectsV2. Source: S3 API Reference, the pages of both."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket.model.errors import InvalidArgument
+from rucket.service.s3 import listing
+from rucket.service.s3.continuation_tokens import make_token, read_token
+from rucket.wire.s3.objects.object_request import bucket_of
+from rucket.wire.s3.protocol.listings import (
+    owners_of,
+    parse_limit,
+    parse_url_encoding,
+    restore_elements,
+)
+from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
+from rucket.wire.xml.writer import write_list_bucket, write_list_bucket_v2
+
+if TYPE_CHECKING:
+    from rucket.model.records import BucketInfo
+    from rucket.service.gateway import Gateway
+
+
+async def list_objects(request: S3Request, gateway: Gateway) -> S3Response:
+    """A page of the objects of a bucket."""
+    bucket = bucket_of(gateway, request, "s3:ListBucket")
+    query = _query(request, bucket, request.query.single("marker") or "")
+    url_encoded = parse_url_encoding(request.query)
+    page = await listing.list_objects(gateway, query)
+    owners = _owners(request, gateway, page)
+    restores = restore_elements(request, gateway, bucket.bucket_id, page.objects)
+    return xml_response(
+        write_list_bucket(bucket.name, query, page, owners, restores, url_encoded=url_encoded)
+    )
+
+
+async def list_objects_v2(request: S3Request, gateway: Gateway) -> S3Response:
+    """A page of the objects of a bucket.
+
+    A continuation token wins over `start-after`; both are echoed. An empty token is refused: a loop
+    that sends one would begin again for ever.
+    """
+    bucket = bucket_of(gateway, request, "s3:ListBucket")
+    parameters = request.query
+    if parameters.single("list-type") != "2":
+        raise InvalidArgument(
+            "Invalid List Type specified in Request",
+            ArgumentName="list-type",
+            ArgumentValue=parameters.single("list-type") or "",
+        )
+    token = parameters.single("continuation-token")
+    start_after = parameters.single("start-after")
+    after = (start_after or "") if token is None else read_token(token)
+    query = _query(request, bucket, after)
+    url_encoded = parse_url_encoding(parameters)
+    page = await listing.list_objects(gateway, query)
+    with_owner = (parameters.single("fetch-owner") or "").lower() == "true"
+    return xml_response(
+        write_list_bucket_v2(
+            bucket.name,
+            query,
+            page,
+            _owners(request, gateway, page) if with_owner else {},
+            restore_elements(request, gateway, bucket.bucket_id, page.objects),
+            url_encoded=url_encoded,
+            token=token,
+            next_token=None if page.next_after is None else make_token(page.next_after),
+            start_after=start_after,
+        )
+    )
+
+
+def _query(request: S3Request, bucket: BucketInfo, after: str) -> listing.ListingQuery:
+    return listing.ListingQuery(
+        bucket_id=bucket.bucket_id,
+        prefix=request.query.single("prefix") or "",
+        delimiter=request.query.single("delimiter") or "",
+        after=after,
+        limit=parse_limit(request.query),
+    )
+
+
+def _owners(request: S3Request, gateway: Gateway, page: listing.ObjectPage) -> dict[str, str]:
+    ids = {summary.owner_id for _, summary in page.objects}
+    return owners_of(gateway, request.requester, ids)

@@ -1,0 +1,244 @@
+"""The operations on multipart uploads. Source: S3 API Reference, the page of each."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket.model.errors import InvalidArgument, NoSuchUpload
+from rucket.model.hlc import physical_ms_of
+from rucket.service.reading import ByteSpan
+from rucket.service.s3 import upload_listing
+from rucket.service.s3.copying import PartPlan, copy_part
+from rucket.service.s3.multipart import (
+    RequestedPart,
+    UploadName,
+    abort_upload,
+    complete_upload,
+    create_upload,
+    parse_upload_id,
+    pending_upload,
+    put_part,
+)
+from rucket.service.s3.new_objects import new_metadata
+from rucket.service.s3.upload_listing import UploadQuery, list_uploads
+from rucket.wire.s3.objects.copy_request import CopySourceRequest
+from rucket.wire.s3.objects.object_reading import checksum_headers, version_headers
+from rucket.wire.s3.objects.object_request import (
+    bucket_of,
+    bucket_of_parts,
+    describe_object,
+    key_of,
+    requested_count,
+    requested_part_number,
+    requested_upload,
+    upload_bucket,
+    write_condition,
+)
+from rucket.wire.s3.objects.pending_actions import abort_headers, expiration_headers
+from rucket.wire.s3.protocol.addresses import address_of
+from rucket.wire.s3.protocol.body import ChecksummedBody, read_small
+from rucket.wire.s3.protocol.byte_ranges import check_copy_source_range, parse_copy_source_range
+from rucket.wire.s3.protocol.checksums import ComputedChecksum, parse_multipart_checksum
+from rucket.wire.s3.protocol.listings import owners_of, parse_url_encoding
+from rucket.wire.s3.protocol.multipart_checksums import CompletionHeaders, kept_algorithm
+from rucket.wire.s3.protocol.operation import S3Response, xml_response
+from rucket.wire.s3.protocol.request_contents import check_contents
+from rucket.wire.s3.protocol.server_side_encryption import (
+    check_customer_key,
+    encryption_headers,
+    encryption_of_read,
+    encryption_of_write,
+)
+from rucket.wire.xml.reader import COMPLETE_SIZE_BYTES_MAX, read_complete_multipart_upload
+from rucket.wire.xml.writer import (
+    write_complete_multipart_upload,
+    write_copy,
+    write_initiate_multipart_upload,
+    write_list_multipart_uploads,
+    write_list_parts,
+)
+
+if TYPE_CHECKING:
+    from rucket.model.records import ObjectMetadata
+    from rucket.service.gateway import Gateway
+    from rucket.wire.s3.protocol.operation import S3Request
+
+_PARTS_MAX = 1000
+_UPLOADS_MAX = 1000
+_NO_CONTENT = 204
+
+
+async def create_multipart_upload(request: S3Request, gateway: Gateway) -> S3Response:
+    """Starts an upload, with all metadata of the object."""
+    bucket = bucket_of(gateway, request, "s3:PutObject")
+    encryption = await encryption_of_write(request, gateway, bucket)
+    key = key_of(request)
+    requester_id = request.requester.canonical_id
+    template = new_metadata(
+        gateway, bucket, request.requester, describe_object(request, gateway, bucket)
+    )
+    asked = parse_multipart_checksum(request.headers)
+    checksum = None if asked is None else (asked[0].value, asked[1].value)
+    upload_id = await create_upload(
+        gateway, bucket, key, template, requester_id, checksum, encryption
+    )
+    with gateway.index.snapshot() as snapshot:
+        upload = pending_upload(snapshot, UploadName(bucket, key, upload_id))
+    headers = []
+    if checksum is not None:
+        headers.append(("x-amz-checksum-algorithm", checksum[0]))
+        headers.append(("x-amz-checksum-type", checksum[1]))
+    headers += encryption_headers(upload.template.encryption, request, gateway.settings)
+    headers += abort_headers(bucket, key, physical_ms_of(upload.initiated_hlc))
+    return xml_response(write_initiate_multipart_upload(bucket.name, key, upload_id.hex()), headers)
+
+
+async def upload_part(request: S3Request, gateway: Gateway) -> S3Response:
+    """Adds the request's body as a part of an upload."""
+    with gateway.index.snapshot() as snapshot:
+        bucket = bucket_of_parts(snapshot, request)
+        part_number = requested_part_number(request)
+        name = requested_upload(request, bucket)
+        upload = pending_upload(snapshot, name)
+    template = upload.template
+    is_locked = template.retention is not None or template.legal_hold
+    await check_contents(request, "UploadPart", is_locked=is_locked, upload=upload)
+    check_customer_key(request, gateway.settings, template.encryption)
+    body = ChecksummedBody(request.body, kept_algorithm(upload))
+    encryption = encryption_of_read(request, gateway)
+    stored = await put_part(gateway, name, part_number, body, encryption)
+    # A part has no checksum type of its own.
+    checksum = checksum_headers(body.answered_checksum())[:1]
+    headers = [
+        ("etag", f'"{stored.etag}"'),
+        *checksum,
+        *encryption_headers(stored.encryption, request, gateway.settings),
+    ]
+    return S3Response(headers=headers)
+
+
+async def upload_part_copy(request: S3Request, gateway: Gateway) -> S3Response:
+    """Adds an object, or a range of one, as a part of an upload."""
+    with gateway.index.snapshot() as snapshot:
+        bucket = bucket_of_parts(snapshot, request)
+        part_number = requested_part_number(request)
+        name = requested_upload(request, bucket)
+        upload = pending_upload(snapshot, name)
+    await check_contents(request, "UploadPartCopy")
+    algorithm = kept_algorithm(upload)
+    check_customer_key(request, gateway.settings, upload.template.encryption)
+    source_request = CopySourceRequest(request, gateway.settings)
+    byte_range = parse_copy_source_range(request.headers.get("x-amz-copy-source-range"))
+
+    def select(source: ObjectMetadata) -> ByteSpan:
+        if byte_range is not None:
+            check_copy_source_range(byte_range, source.size_bytes)
+            span = ByteSpan(byte_range.first, byte_range.size_bytes)
+        else:
+            span = ByteSpan(0, source.size_bytes)
+        source_request.check(source, span.size_bytes)
+        return span
+
+    plan = PartPlan(name, part_number, select, lambda: ComputedChecksum(algorithm))
+    encryption = encryption_of_read(request, gateway)
+    stored = await copy_part(gateway, source_request.find, plan, encryption)
+    headers = [
+        *source_request.headers,
+        *encryption_headers(stored.encryption, request, gateway.settings),
+    ]
+    document = write_copy("CopyPartResult", stored.etag, stored.modified_ms, stored.checksum)
+    return xml_response(document, headers)
+
+
+async def list_parts(request: S3Request, gateway: Gateway) -> S3Response:
+    """Lists the parts that an upload has so far."""
+    with gateway.index.snapshot() as snapshot:
+        bucket = upload_bucket(snapshot, request, "s3:ListMultipartUploadParts")
+        name = requested_upload(request, bucket)
+        limit = min(requested_count(request, "max-parts", _PARTS_MAX), _PARTS_MAX)
+        after = requested_count(request, "part-number-marker", 0)
+        upload, page = upload_listing.list_parts(snapshot, name, after=after, limit=limit)
+    owner_id, initiator_id = upload.template.owner_id, upload.initiator_id
+    owners = owners_of(gateway, request.requester, {owner_id, initiator_id})
+    document = write_list_parts(
+        bucket.name, name.key, upload, page, owners, after=after, limit=limit
+    )
+    initiated_ms = physical_ms_of(upload.initiated_hlc)
+    return xml_response(document, abort_headers(bucket, name.key, initiated_ms))
+
+
+async def list_multipart_uploads(request: S3Request, gateway: Gateway) -> S3Response:
+    """Lists the uploads of a bucket that are still pending."""
+    bucket = bucket_of(gateway, request, "s3:ListBucketMultipartUploads")
+    query = UploadQuery(
+        bucket_id=bucket.bucket_id,
+        prefix=request.query.get("prefix") or "",
+        delimiter=request.query.get("delimiter") or "",
+        key_marker=request.query.get("key-marker") or "",
+        upload_id_marker=_upload_id_marker(request),
+        limit=min(requested_count(request, "max-uploads", _UPLOADS_MAX), _UPLOADS_MAX),
+    )
+    page = await list_uploads(gateway, query)
+    found = [listed.upload for listed in page.uploads]
+    ids = {upload.template.owner_id for upload in found} | {each.initiator_id for each in found}
+    owners = owners_of(gateway, request.requester, ids)
+    marker = request.query.get("upload-id-marker") or ""
+    url_encoded = parse_url_encoding(request.query)
+    return xml_response(
+        write_list_multipart_uploads(
+            bucket.name, query, page, owners, marker, url_encoded=url_encoded
+        )
+    )
+
+
+def _upload_id_marker(request: S3Request) -> bytes | None:
+    """The upload id marker, which counts only together with a key marker."""
+    text = request.query.get("upload-id-marker")
+    if not text or not request.query.get("key-marker"):
+        return None
+    try:
+        return parse_upload_id(text)
+    except NoSuchUpload as error:
+        raise InvalidArgument(
+            "Invalid uploadId marker", ArgumentName="upload-id-marker", ArgumentValue=text
+        ) from error
+
+
+async def complete_multipart_upload(request: S3Request, gateway: Gateway) -> S3Response:
+    """Makes an object of the parts that the request lists. It may be repeated."""
+    bucket = gateway.index.read(lambda snapshot: bucket_of_parts(snapshot, request))
+    name = requested_upload(request, bucket)
+    body = await read_small(request.body, COMPLETE_SIZE_BYTES_MAX)
+    requested = [
+        RequestedPart(
+            part.part_number,
+            part.etag,
+            tuple((algorithm.value, value) for algorithm, value in part.checksums),
+        )
+        for part in read_complete_multipart_upload(body).parts
+    ]
+    stored = await complete_upload(
+        gateway,
+        name,
+        requested,
+        write_condition(request.headers),
+        CompletionHeaders(request.headers),
+    )
+    location = address_of(request, gateway.settings)
+    document = write_complete_multipart_upload(
+        location, bucket.name, name.key, stored.etag, stored.checksum
+    )
+    headers = [
+        *version_headers(stored),
+        *encryption_headers(stored.encryption, request, gateway.settings),
+        *expiration_headers(bucket, name.key, stored.metadata),
+    ]
+    return xml_response(document, headers)
+
+
+async def abort_multipart_upload(request: S3Request, gateway: Gateway) -> S3Response:
+    """Ends an upload and gives up its parts."""
+    with gateway.index.snapshot() as snapshot:
+        bucket = upload_bucket(snapshot, request, "s3:AbortMultipartUpload")
+    await abort_upload(gateway, requested_upload(request, bucket))
+    return S3Response(_NO_CONTENT)

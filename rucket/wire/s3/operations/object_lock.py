@@ -1,0 +1,141 @@
+"""The operations on retention and legal hold of objects. Source: S3 API Reference,
+"GetObjectRetention", "PutObjectRetention", "GetObjectLegalHold", "PutObjectLegalHold".
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Literal
+
+from rucket.model.configurations import OBJECT_LOCK, Configuration
+from rucket.model.dates import parse_iso8601
+from rucket.model.errors import (
+    InvalidArgument,
+    InvalidRequest,
+    MalformedXML,
+    NoSuchObjectLockConfiguration,
+    S3Error,
+)
+from rucket.model.records import Retention
+from rucket.service.s3.new_objects import tells_released_holds
+from rucket.service.s3.versions import change_object
+from rucket.state.commands import ObjectChanges
+from rucket.wire.http.timestamps import format_exact_iso8601
+from rucket.wire.s3.objects.object_request import (
+    LEGAL_HOLD,
+    LOCK_MODE,
+    LOCK_UNTIL,
+    OBJECT_DOCUMENT_SIZE_BYTES_MAX,
+    accessible_version,
+    bypasses_governance,
+    is_replicated,
+    key_of,
+    requested_version,
+    with_headers,
+)
+from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
+from rucket.wire.s3.protocol.request_conditions import access_of
+from rucket.wire.xml.configurations import read_configuration, write_configuration
+
+if TYPE_CHECKING:
+    from rucket.model.records import BucketInfo, ObjectMetadata
+    from rucket.service.gateway import Gateway
+
+_REPLICATE = "s3:ReplicateObject"
+
+
+class _Retention(Configuration, frozen=True):
+    mode: Literal["GOVERNANCE", "COMPLIANCE"] | None = None
+    retain_until_date: str | None = None
+
+
+class _LegalHold(Configuration, frozen=True):
+    status: Literal["ON", "OFF"]
+
+
+async def get_object_retention(request: S3Request, gateway: Gateway) -> S3Response:
+    """How long a version is locked."""
+    metadata, _ = _find(request, gateway, "s3:GetObjectRetention")
+    if metadata.retention is None:
+        raise NoSuchObjectLockConfiguration
+    found = _Retention(
+        mode="GOVERNANCE" if metadata.retention.mode == "GOVERNANCE" else "COMPLIANCE",
+        retain_until_date=format_exact_iso8601(metadata.retention.retain_until_ms),
+    )
+    return xml_response(write_configuration(found, "Retention"))
+
+
+async def put_object_retention(request: S3Request, gateway: Gateway) -> S3Response:
+    """Locks a version for a time; without a mode, the lock goes."""
+    document = await read_small(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
+    _, bucket = _find(_with_retention(request, document), gateway, "s3:PutObjectRetention")
+    wanted = read_configuration(document, "Retention", _Retention)
+    if (wanted.mode is None) != (wanted.retain_until_date is None):
+        raise MalformedXML
+    until_ms = parse_iso8601(wanted.retain_until_date or "1970-01-01")
+    if until_ms is None:
+        raise MalformedXML
+    if wanted.mode is not None and until_ms <= gateway.clock.wall_ms():
+        raise InvalidArgument(
+            "The retain until date must be in the future!",
+            ArgumentName="RetainUntilDate",
+            ArgumentValue=wanted.retain_until_date or "",
+        )
+    await change_object(
+        gateway,
+        bucket,
+        key_of(request),
+        requested_version(request),
+        ObjectChanges(retention=Retention(wanted.mode or "", until_ms)),
+        bypasses_governance=bypasses_governance(request, bucket),
+        is_replicated=is_replicated(request, bucket, _REPLICATE),
+    )
+    return S3Response()
+
+
+async def get_object_legal_hold(request: S3Request, gateway: Gateway) -> S3Response:
+    """Whether a version is held."""
+    metadata, _ = _find(request, gateway, "s3:GetObjectLegalHold")
+    if not metadata.legal_hold and not metadata.had_legal_hold and tells_released_holds(gateway):
+        raise NoSuchObjectLockConfiguration
+    found = _LegalHold(status="ON" if metadata.legal_hold else "OFF")
+    return xml_response(write_configuration(found, "LegalHold"))
+
+
+async def put_object_legal_hold(request: S3Request, gateway: Gateway) -> S3Response:
+    """Holds a version, or lets it go."""
+    document = await read_small(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
+    _, bucket = _find(_with_legal_hold(request, document), gateway, "s3:PutObjectLegalHold")
+    wanted = read_configuration(document, "LegalHold", _LegalHold)
+    changes = ObjectChanges(legal_hold=wanted.status == "ON")
+    key, version = key_of(request), requested_version(request)
+    is_own = is_replicated(request, bucket, _REPLICATE)
+    await change_object(gateway, bucket, key, version, changes, is_replicated=is_own)
+    return S3Response()
+
+
+def _with_retention(request: S3Request, document: bytes) -> S3Request:
+    """The request as policies see it: with the retention in its body. Only a requester with
+    permission learns what is wrong with the body.
+    """
+    try:
+        wanted = read_configuration(document, "Retention", _Retention)
+    except S3Error:
+        return request
+    headers = {LOCK_MODE: wanted.mode, LOCK_UNTIL: wanted.retain_until_date}
+    return with_headers(request, {name: value for name, value in headers.items() if value})
+
+
+def _with_legal_hold(request: S3Request, document: bytes) -> S3Request:
+    try:
+        wanted = read_configuration(document, "LegalHold", _LegalHold)
+    except S3Error:
+        return request
+    return with_headers(request, {LEGAL_HOLD: wanted.status})
+
+
+def _find(request: S3Request, gateway: Gateway, action: str) -> tuple[ObjectMetadata, BucketInfo]:
+    metadata, bucket = accessible_version(request, gateway, access_of(request, action))
+    if OBJECT_LOCK not in bucket.configurations:
+        raise InvalidRequest("Bucket is missing Object Lock Configuration")
+    return metadata, bucket

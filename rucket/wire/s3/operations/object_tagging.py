@@ -1,0 +1,83 @@
+"""The operations on the tags of objects. Source: S3 API Reference, "GetObjectTagging",
+"PutObjectTagging", "DeleteObjectTagging".
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+from urllib.parse import urlencode
+
+from rucket.model.configurations import Tag, Tagging, TagSet
+from rucket.model.errors import S3Error
+from rucket.model.version_ids import version_id_of
+from rucket.service.s3.versions import change_object
+from rucket.state.commands import ObjectChanges
+from rucket.wire.s3.objects.object_request import (
+    OBJECT_DOCUMENT_SIZE_BYTES_MAX,
+    accessible_version,
+    is_replicated,
+    key_of,
+    reading_access,
+    requested_version,
+    with_headers,
+)
+from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
+from rucket.wire.s3.validation.configuration_checks import OBJECT_TAGS_MAX, check_tags
+from rucket.wire.xml.configurations import read_configuration, write_configuration
+
+if TYPE_CHECKING:
+    from rucket.model.records import BucketInfo, ObjectMetadata
+    from rucket.service.gateway import Gateway
+
+_ROOT = "Tagging"
+_NO_CONTENT = 204
+
+
+async def get_object_tagging(request: S3Request, gateway: Gateway) -> S3Response:
+    """The tags of a version, by key."""
+    metadata, _ = _find(request, gateway, "s3:GetObjectTagging")
+    tags = tuple(Tag(key=key, value=value) for key, value in sorted(metadata.tags.items()))
+    document = write_configuration(Tagging(tag_set=TagSet(tag=tags)), _ROOT)
+    return xml_response(document, _version(metadata))
+
+
+async def put_object_tagging(request: S3Request, gateway: Gateway) -> S3Response:
+    """Replaces the tags of a version."""
+    document = await read_small(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
+    metadata, bucket = _find(_with_tags(request, document), gateway, "s3:PutObjectTagging")
+    tagging = read_configuration(document, _ROOT, Tagging)
+    changes = ObjectChanges(tags=check_tags(tagging.tag_set.tag, OBJECT_TAGS_MAX))
+    key, version = key_of(request), requested_version(request)
+    is_own = is_replicated(request, bucket, "s3:ReplicateTags")
+    await change_object(gateway, bucket, key, version, changes, is_replicated=is_own)
+    return S3Response(headers=_version(metadata))
+
+
+async def delete_object_tagging(request: S3Request, gateway: Gateway) -> S3Response:
+    """Takes all tags of a version away."""
+    metadata, bucket = _find(request, gateway, "s3:DeleteObjectTagging")
+    changes = ObjectChanges(tags={})
+    await change_object(gateway, bucket, key_of(request), requested_version(request), changes)
+    return S3Response(_NO_CONTENT, _version(metadata))
+
+
+def _find(request: S3Request, gateway: Gateway, action: str) -> tuple[ObjectMetadata, BucketInfo]:
+    return accessible_version(request, gateway, reading_access(request, action))
+
+
+def _with_tags(request: S3Request, document: bytes) -> S3Request:
+    """The request as policies see it: with the tags in its body. Only a requester with permission
+    learns what is wrong with them.
+    """
+    try:
+        tags = read_configuration(document, _ROOT, Tagging).tag_set.tag
+    except S3Error:
+        return request
+    return with_headers(
+        request, {"x-amz-tagging": urlencode([(tag.key, tag.value) for tag in tags])}
+    )
+
+
+def _version(metadata: ObjectMetadata) -> list[tuple[str, str]]:
+    return [] if metadata.is_null_version else [("x-amz-version-id", version_id_of(metadata))]

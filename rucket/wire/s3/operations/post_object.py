@@ -1,0 +1,159 @@
+"""PostObject: an upload by a form in a browser. Source: S3 API Reference, "POST Object"."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+from urllib.parse import quote, urlencode, urlsplit
+
+import msgspec
+
+from rucket.model.configurations import Tagging
+from rucket.model.errors import InvalidArgument
+from rucket.model.names import check_object_key
+from rucket.service.s3 import objects
+from rucket.service.s3.new_objects import new_metadata
+from rucket.wire.http.headers import is_header_value
+from rucket.wire.http.percent_encoding import uri_encode
+from rucket.wire.s3.objects.form_upload import FormFile, FormUpload
+from rucket.wire.s3.objects.object_reading import written_headers
+from rucket.wire.s3.objects.object_request import bucket_of, describe_object, write_condition
+from rucket.wire.s3.objects.post_policy import authenticate_form, check_form_policy
+from rucket.wire.s3.protocol.addresses import address_of
+from rucket.wire.s3.protocol.body import ChecksummedBody
+from rucket.wire.s3.protocol.operation import S3Request, S3Response
+from rucket.wire.s3.protocol.server_side_encryption import encryption_of_write
+from rucket.wire.s3.protocol.unsupported_headers import refuse_unsupported_headers
+from rucket.wire.s3.protocol.user_metadata import PREFIX
+from rucket.wire.xml.configurations import read_configuration
+from rucket.wire.xml.escaping import escape
+from rucket.wire.xml.writer import DECLARATION
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rucket.service.gateway import Gateway
+
+_HEADERS = frozenset(
+    {
+        "cache-control",
+        "content-disposition",
+        "content-encoding",
+        "content-language",
+        "content-type",
+        "expires",
+    }
+)
+_FILE_NAME = "${filename}"
+"""Stands for the file's name in the browser, in all fields but these."""
+_SIGNED_FIELDS = frozenset({"policy", "signature", "x-amz-signature"})
+_CREATED = 201
+_OK = 200
+_NO_CONTENT = 204
+_SEE_OTHER = 303
+
+
+async def post_object(request: S3Request, gateway: Gateway) -> S3Response:
+    """Makes an object of the file in a form; its fields stand for the headers of other uploads."""
+    form = FormUpload(request.body, request.headers.get("content-type", ""))
+    await form.read_fields()
+    fields = form.fields
+    if not fields.get("key"):
+        message = "Bucket POST must contain a field named 'key'.  If it is specified, please check "
+        raise InvalidArgument(f"{message}the order of the fields.", ArgumentName="key")
+    for name, value in fields.items():
+        if name not in _SIGNED_FIELDS:
+            fields[name] = value.replace(_FILE_NAME, form.file_name)
+    key = check_object_key(fields["key"])
+    requester = authenticate_form(gateway, fields)
+    size_range = check_form_policy(
+        fields,
+        request.bucket or "",
+        gateway.clock.wall_ms(),
+        gateway.settings.body_size_bytes_max,
+    )
+    headers = _headers(fields)
+    refuse_unsupported_headers(request.method, "PostObject", headers)
+    redirect = _redirect(fields)
+    asked = msgspec.structs.replace(request, key=key, headers=headers, requester=requester)
+    bucket = bucket_of(gateway, asked, "s3:PutObject")
+    encryption = await encryption_of_write(asked, gateway, bucket)
+    stored = await objects.put_object(
+        gateway,
+        bucket,
+        key,
+        new_metadata(gateway, bucket, requester, describe_object(asked, gateway, bucket)),
+        ChecksummedBody(FormFile(form, headers, size_range)),
+        write_condition(headers),
+        encryption,
+    )
+    response = _answer(asked, gateway, fields, redirect, stored)
+    response.key = key
+    response.requester_id = requester.logged_name
+    return response
+
+
+def _answer(
+    asked: S3Request,
+    gateway: Gateway,
+    fields: Mapping[str, str],
+    redirect: str,
+    stored: objects.StoredObject,
+) -> S3Response:
+    """The answer that the form asks for, or the redirect of the browser."""
+    bucket, key = asked.bucket or "", asked.key or ""
+    path = f"{asked.raw_path.rstrip('/')}/{uri_encode(key.encode(), keep_slash=True)}"
+    location = address_of(msgspec.structs.replace(asked, raw_path=path), gateway.settings)
+    answer = [*written_headers(stored, asked, gateway.settings), ("location", location)]
+    if redirect:
+        told = {"bucket": bucket, "key": key, "etag": f'"{stored.etag}"'}
+        separator = "&" if urlsplit(redirect).query else "?"
+        url = f"{redirect}{separator}{urlencode(told, quote_via=quote)}"
+        return S3Response(
+            _SEE_OTHER, [*written_headers(stored, asked, gateway.settings), ("location", url)]
+        )
+    status = fields.get("success_action_status")
+    if status == str(_CREATED):
+        document = (
+            f"{DECLARATION}<PostResponse><Location>{escape(location)}</Location>"
+            f"<Bucket>{escape(bucket)}</Bucket><Key>{escape(key)}</Key>"
+            f"<ETag>&quot;{stored.etag}&quot;</ETag></PostResponse>"
+        )
+        answer.append(("content-type", "application/xml"))
+        return S3Response(_CREATED, answer, document.encode())
+    return S3Response(_OK if status == str(_OK) else _NO_CONTENT, answer)
+
+
+def _redirect(fields: Mapping[str, str]) -> str:
+    """The address of the browser's redirect; empty where the form has none that can be read."""
+    address = fields.get("success_action_redirect") or fields.get("redirect") or ""
+    try:
+        is_address = urlsplit(address).scheme in ("http", "https")
+    except ValueError:
+        return ""
+    return address if is_address and is_header_value(address) else ""
+
+
+def _headers(fields: Mapping[str, str]) -> dict[str, str]:
+    """The fields of a form, as headers: one character for one byte.
+
+    Raises:
+        InvalidArgument: no header can have such a value; a line break in it could pass for another
+            header where it is sent back.
+    """
+    headers = {}
+    for name, value in fields.items():
+        if name in _HEADERS or name[:6] == "x-amz-":
+            # Metadata may be any text: it is encoded where it has to be.
+            if not (is_header_value(value) or name.startswith(PREFIX)):
+                raise InvalidArgument(
+                    "This field stands for a header that can't be sent.",
+                    ArgumentName=name,
+                    ArgumentValue=value,
+                )
+            headers[name] = value.encode().decode("latin-1")
+    if "acl" in fields:
+        headers["x-amz-acl"] = fields["acl"]
+    if "tagging" in fields:
+        tagging = read_configuration(fields["tagging"].encode(), "Tagging", Tagging)
+        headers["x-amz-tagging"] = urlencode([(tag.key, tag.value) for tag in tagging.tag_set.tag])
+    return headers

@@ -1,0 +1,92 @@
+"""RenameObject. S3 has it for directory buckets; here every bucket without versions has it.
+
+Renaming an object reads it, deletes it and writes it, and needs permission for all three. Source:
+S3 API Reference, "RenameObject".
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket.model.errors import InvalidArgument, InvalidRequest, PreconditionFailed
+from rucket.service.authorization.decision import authorize
+from rucket.service.s3.objects import modified_ms
+from rucket.service.s3.renaming import Renaming
+from rucket.service.s3.renaming import rename_object as rename
+from rucket.service.s3.versions import accessible_metadata
+from rucket.state.rows import find_object
+from rucket.wire.s3.objects.object_request import authorize_copied_tags, bucket_in, key_of
+from rucket.wire.s3.protocol.copy_source import parse_copy_source
+from rucket.wire.s3.protocol.operation import S3Response
+from rucket.wire.s3.protocol.preconditions import (
+    RENAME_SOURCE,
+    Verdict,
+    parse_preconditions,
+)
+from rucket.wire.s3.protocol.request_conditions import access_of
+from rucket.wire.s3.protocol.request_contents import check_contents
+
+if TYPE_CHECKING:
+    from rucket.model.records import ObjectMetadata
+    from rucket.ports.index import Snapshot
+    from rucket.service.gateway import Gateway
+    from rucket.wire.s3.protocol.operation import S3Request
+    from rucket.wire.s3.protocol.preconditions import Preconditions
+
+_SOURCE = "x-amz-rename-source"
+_TOKEN = "x-amz-client-token"  # noqa: S105 - it makes a repetition harmless, and opens nothing
+_TOKEN_LENGTH_MAX = 64
+
+
+async def rename_object(request: S3Request, gateway: Gateway) -> S3Response:
+    """Gives an object another key, with all that is known of it."""
+    await check_contents(request, "RenameObject")
+    source_key, key = _source_key(request), key_of(request)
+    token = request.headers.get(_TOKEN, "")
+    if len(token) > _TOKEN_LENGTH_MAX:
+        raise InvalidArgument(ArgumentName=_TOKEN, ArgumentValue=token)
+    of_source = parse_preconditions(request.headers, request.received_ms, RENAME_SOURCE)
+    of_target = parse_preconditions(request.headers, request.received_ms)
+    reading = access_of(request, "s3:GetObject", key=source_key, prefix=source_key)
+    deleting = access_of(request, "s3:DeleteObject", key=source_key)
+
+    def look(snapshot: Snapshot, may_be_done: bool) -> Renaming:  # noqa: FBT001 - see `Look`
+        bucket = bucket_in(snapshot, request, "s3:PutObject")
+        authorize(deleting, bucket)
+        if source_key == key:
+            raise InvalidRequest("This object has that name already.")
+        target = find_object(snapshot, bucket.bucket_id, key)
+        if may_be_done and target and not find_object(snapshot, bucket.bucket_id, source_key):
+            return Renaming(bucket, None, target)
+        source = accessible_metadata(snapshot, reading, bucket, None)
+        authorize_copied_tags(request, bucket, source.tags)
+        _check(of_source, source, _SOURCE)
+        _check(of_target, target, "If-Match")
+        return Renaming(bucket, source, target)
+
+    await rename(gateway, look, source_key, key, token)
+    return S3Response()
+
+
+def _source_key(request: S3Request) -> str:
+    header = request.headers.get(_SOURCE, "")
+    try:
+        source = parse_copy_source(header)
+    except InvalidArgument as error:
+        message = "The rename source must mention the bucket and the key: bucket/key"
+        raise InvalidArgument(message, ArgumentName=_SOURCE, ArgumentValue=header) from error
+    if source.bucket != request.bucket or source.version_id is not None:
+        message = "An object is renamed within its bucket, and has no versions."
+        raise InvalidArgument(message, ArgumentName=_SOURCE, ArgumentValue=header)
+    return source.key
+
+
+def _check(conditions: Preconditions, found: ObjectMetadata | None, name: str) -> None:
+    """Returns if the conditions hold; a missing object neither matches nor was modified."""
+    if found is not None:
+        verdict = conditions.evaluate_copy(found.etag, modified_ms(found))
+    else:
+        needs_one = conditions.if_match or conditions.if_modified_since_ms is not None
+        verdict = Verdict.FAILED if needs_one else Verdict.PROCEED
+    if verdict is not Verdict.PROCEED:
+        raise PreconditionFailed(Condition=name)

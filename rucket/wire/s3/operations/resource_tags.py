@@ -1,0 +1,86 @@
+"""The tags of a bucket by the S3 Control API, by which infrastructure tools read and change them.
+They are those of GetBucketTagging. Source: S3 API Reference, "Amazon S3 Control",
+ListTagsForResource, TagResource, UntagResource.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket.model.configurations import (
+    TAGGING,
+    Configuration,
+    Tag,
+    Tagging,
+    TagSet,
+    encode_configuration,
+    find_configuration,
+)
+from rucket.service.s3 import buckets
+from rucket.wire.s3.objects.object_request import bucket_of
+from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
+from rucket.wire.s3.validation.configuration_checks import BUCKET_TAGS_MAX, check_tags
+from rucket.wire.xml.configurations import (
+    CONFIGURATION_SIZE_BYTES_MAX,
+    read_configuration,
+    write_configuration,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rucket.model.records import BucketInfo
+    from rucket.service.gateway import Gateway
+
+NAMESPACE = "http://awss3control.amazonaws.com/doc/2018-08-20/"
+_NO_CONTENT = 204
+
+
+class _TaggedResource(Configuration, frozen=True):
+    """Root of requests and answers."""
+
+    tags: TagSet = TagSet()
+
+
+async def list_tags_for_resource(request: S3Request, gateway: Gateway) -> S3Response:
+    """The tags; a bucket without any has an empty list."""
+    found = _tags(bucket_of(gateway, request, "s3:ListTagsForResource"))
+    listed = _TaggedResource(tags=TagSet(tag=_as_list(found)))
+    document = write_configuration(listed, "ListTagsForResourceResult", NAMESPACE)
+    return xml_response(document)
+
+
+async def tag_resource(request: S3Request, gateway: Gateway) -> S3Response:
+    """Adds tags, or gives present ones other values."""
+    bucket = bucket_of(gateway, request, "s3:TagResource")
+    document = await read_small(request.body, CONFIGURATION_SIZE_BYTES_MAX)
+    wanted = read_configuration(document, "TagResourceRequest", _TaggedResource).tags.tag
+    await _replace(gateway, bucket, {**_tags(bucket), **check_tags(wanted, BUCKET_TAGS_MAX)})
+    return S3Response(_NO_CONTENT)
+
+
+async def untag_resource(request: S3Request, gateway: Gateway) -> S3Response:
+    """Takes the tags with these keys away; missing ones are fine."""
+    bucket = bucket_of(gateway, request, "s3:UntagResource")
+    unwanted = frozenset(request.query.get_all("tagKeys"))
+    left = {key: value for key, value in _tags(bucket).items() if key not in unwanted}
+    await _replace(gateway, bucket, left)
+    return S3Response(_NO_CONTENT)
+
+
+async def _replace(gateway: Gateway, bucket: BucketInfo, tags: Mapping[str, str]) -> None:
+    listed = _as_list(tags)
+    check_tags(listed, BUCKET_TAGS_MAX)
+    stored = encode_configuration(Tagging(tag_set=TagSet(tag=listed))) if listed else None
+    if stored != bucket.configurations.get(TAGGING):
+        await buckets.put_configuration(gateway, bucket, TAGGING, stored)
+
+
+def _tags(bucket: BucketInfo) -> dict[str, str]:
+    found = find_configuration(bucket, TAGGING, Tagging)
+    return {} if found is None else {tag.key: tag.value for tag in found.tag_set.tag}
+
+
+def _as_list(tags: Mapping[str, str]) -> tuple[Tag, ...]:
+    return tuple(Tag(key=key, value=value) for key, value in tags.items())

@@ -1,0 +1,168 @@
+"""ACLs as requests and answers have them: canned, as headers with grants, as a document.
+
+Source: S3 API Reference, "PutBucketAcl", "PutObjectAcl", "GetBucketAcl"; S3 User Guide, "Access
+control list (ACL) overview".
+"""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING
+
+from rucket.model.errors import (
+    InvalidArgument,
+    InvalidRequest,
+    MalformedACLError,
+    MalformedXML,
+    UnresolvableGrantByEmailAddress,
+)
+from rucket.service.authorization.access_control_list import CANNED_ACLS, GRANTS_MAX, GROUPS, Grant
+from rucket.service.authorization.actions import FULL_CONTROL, READ, READ_ACP, WRITE, WRITE_ACP
+from rucket.service.identity.users import display_name_of, find_canonical_id, is_user
+from rucket.service.s3.new_objects import NO_ACL, RequestedAcl
+from rucket.wire.xml.escaping import escape
+from rucket.wire.xml.reader import Element, parse_document
+from rucket.wire.xml.writer import document, user_elements
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rucket.ports.index import Snapshot
+    from rucket.service.authorization.access_control_list import AccessControlList
+    from rucket.service.gateway import Gateway
+
+ACL_SIZE_BYTES_MAX = 64 * 1024
+CANNED_HEADER = "x-amz-acl"
+GRANT_HEADERS = {
+    "x-amz-grant-read": READ,
+    "x-amz-grant-write": WRITE,
+    "x-amz-grant-read-acp": READ_ACP,
+    "x-amz-grant-write-acp": WRITE_ACP,
+    "x-amz-grant-full-control": FULL_CONTROL,
+}
+_PERMISSIONS = frozenset(GRANT_HEADERS.values())
+_GRANTEE = re.compile(r'\s*(id|uri|emailAddress)\s*=\s*(?:"([^"]*)"|([^",\s]+))\s*', re.IGNORECASE)
+_INSTANCE = "http://www.w3.org/2001/XMLSchema-instance"
+
+
+def acl_of_headers(headers: Mapping[str, str], gateway: Gateway) -> RequestedAcl:
+    """The ACL that a request's headers ask for.
+
+    Raises:
+        InvalidRequest: a canned one, and grants as well. InvalidArgument,
+        UnresolvableGrantByEmailAddress: there is no such ACL, or no such user.
+    """
+    canned = headers.get(CANNED_HEADER, "")
+    grants = [(name, headers[name]) for name in GRANT_HEADERS if name in headers]
+    if canned and canned not in CANNED_ACLS:
+        raise InvalidArgument(ArgumentName=CANNED_HEADER, ArgumentValue=canned)
+    if not grants:
+        return RequestedAcl(canned) if canned else NO_ACL
+    if canned:
+        raise InvalidRequest("Specifying both Canned ACLs and Header Grants is not allowed")
+    with gateway.index.snapshot() as snapshot:
+        found = [
+            read_grant(gateway, snapshot, GRANT_HEADERS[name], kind, who)
+            for name, value in grants
+            for kind, who in _grantees(name, value)
+        ]
+    return RequestedAcl(grants=tuple(found))
+
+
+def _grantees(name: str, value: str) -> list[tuple[str, str]]:
+    found = []
+    for part in value.split(","):
+        match = _GRANTEE.fullmatch(part)
+        if match is None:
+            raise InvalidArgument(
+                "Argument format not recognized", ArgumentName=name, ArgumentValue=value
+            )
+        found.append((match[1].lower(), match[2] if match[2] is not None else match[3]))
+    return found
+
+
+def acl_of_document(body: bytes, gateway: Gateway, owner_id: str) -> RequestedAcl:
+    """The ACL in a document; grants may be none.
+
+    Raises:
+        MalformedACLError: it isn't one.
+        AccessDenied, InvalidArgument, UnresolvableGrantByEmailAddress: it names another owner, or
+            an unknown user.
+    """
+    try:
+        root = parse_document(body, "AccessControlPolicy", ACL_SIZE_BYTES_MAX)
+        owner = root.children_named("Owner")
+        named = owner[0].optional_text("ID") if owner else None
+        grants = root.only_child("AccessControlList").children_named("Grant")
+        read = [
+            (grant.required_text("Permission"), *_grantee(grant.only_child("Grantee")))
+            for grant in grants
+        ]
+    except MalformedXML as error:
+        raise MalformedACLError from error
+    if len(read) > GRANTS_MAX or any(item[0] not in _PERMISSIONS for item in read):
+        raise MalformedACLError
+    if named not in (None, owner_id):
+        raise InvalidArgument(
+            "Invalid id", ArgumentName="CanonicalUser/ID", ArgumentValue=named or ""
+        )
+    with gateway.index.snapshot() as snapshot:
+        found = [read_grant(gateway, snapshot, *item) for item in read]
+    return RequestedAcl(grants=tuple(found))
+
+
+def _grantee(element: Element) -> tuple[str, str]:
+    """The grantee, with the kind of its name: the element that is there says more than the type."""
+    for name, kind in (("ID", "id"), ("URI", "uri"), ("EmailAddress", "emailaddress")):
+        if text := element.optional_text(name):
+            return kind, text.strip()
+    raise MalformedXML
+
+
+def read_grant(gateway: Gateway, snapshot: Snapshot, permission: str, kind: str, who: str) -> Grant:
+    """A permission for the grantee that a request names by ``id``, ``emailaddress`` or ``uri``.
+
+    Raises:
+        InvalidArgument, UnresolvableGrantByEmailAddress: there is no such user or group.
+    """
+    if kind == "uri":
+        if who not in GROUPS:
+            raise InvalidArgument("Invalid group uri", ArgumentName="uri", ArgumentValue=who)
+        return Grant(permission=permission, group=who)
+    if kind == "emailaddress":
+        found = find_canonical_id(gateway.settings, snapshot, who)
+        if found is None:
+            raise UnresolvableGrantByEmailAddress(EmailAddress=who)
+        return Grant(permission=permission, grantee_id=found)
+    if not is_user(gateway.settings, snapshot, who):
+        raise InvalidArgument("Invalid id", ArgumentName="CanonicalUser/ID", ArgumentValue=who)
+    return Grant(permission=permission, grantee_id=who)
+
+
+def write_acl(gateway: Gateway, owner_id: str, acl: AccessControlList) -> bytes:
+    """The document that answers with an ACL."""
+    with gateway.index.snapshot() as snapshot:
+        names = {
+            canonical_id: display_name_of(gateway.settings, snapshot, canonical_id)
+            for canonical_id in {owner_id, *(grant.grantee_id for grant in acl.grants)}
+            if canonical_id
+        }
+    grants = "".join(
+        f'<Grant><Grantee xmlns:xsi="{_INSTANCE}" xsi:type="'
+        + (
+            f'CanonicalUser">{_user(grant.grantee_id, names)}'
+            if grant.grantee_id
+            else f'Group"><URI>{escape(grant.group)}</URI>'
+        )
+        + f"</Grantee><Permission>{grant.permission}</Permission></Grant>"
+        # The owner's first: some clients look at no other.
+        for grant in sorted(acl.grants, key=lambda grant: grant.grantee_id != owner_id)
+    )
+    return document(
+        "AccessControlPolicy",
+        f"<Owner>{_user(owner_id, names)}</Owner><AccessControlList>{grants}</AccessControlList>",
+    )
+
+
+def _user(canonical_id: str, names: Mapping[str, str]) -> str:
+    return user_elements(canonical_id, names.get(canonical_id, ""))

@@ -1,0 +1,130 @@
+"""Text beyond ASCII in headers, on which clients don't agree.
+
+On the way in it is UTF-8 if it can be, else latin-1, and encoded words of RFC 2047 are decoded. On
+the way out all is ASCII: Go takes a header for UTF-8, Python for latin-1, and Rust refuses anything
+else. Source: S3 User Guide, "Working with object metadata"; RFC 2047; RFC 6266 and RFC 8187.
+
+::
+
+    x-amz-meta-title: café                     =?UTF-8?Q?caf=C3=A9?=
+    content-disposition: …; filename="café"    …; filename="caf_"; filename*=UTF-8''caf%C3%A9
+"""
+
+from __future__ import annotations
+
+import binascii
+import re
+from itertools import groupby
+
+from rucket.wire.http.headers import is_header_value
+from rucket.wire.http.percent_encoding import uri_encode
+
+_WORD = re.compile(r"=\?(utf-8|iso-8859-1|us-ascii)\?([bq])\?([^?\s]*)\?=", re.IGNORECASE)
+_ADJACENT_WORDS = re.compile(rf"{_WORD.pattern}(?:[ \t]+{_WORD.pattern})*", re.IGNORECASE)
+_Q_PLAIN = frozenset(b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789!*+-/")
+_Q_ENCODED = [bytes([byte]) if byte in _Q_PLAIN else b"=%02X" % byte for byte in range(256)]
+_Q_ENCODED[ord(" ")] = b"_"
+_Q_SIZE_MAX = 75 - len("=?UTF-8?Q??=")
+_B_SIZE_MAX = _Q_SIZE_MAX // 4 * 3
+_WITH_PARAMETERS = frozenset({"content-disposition", "content-type"})
+_PARAMETER = re.compile(r""";[ \t]*([^\s;="]+)[ \t]*=[ \t]*("(?:[^"\\]|\\.)*"|[^;"]*)""")
+_ESCAPED = re.compile(r"\\(.)")
+_BEYOND_ASCII = re.compile(r"[^\x00-\x7f]+")
+_TEXT_BEYOND_ASCII = re.compile(r"[^\x00-\x7f]+(?:[ \t]+[^\x00-\x7f]+)*")
+
+
+def decode_text(value: str) -> str:
+    """The text of a header, whose bytes came as latin-1."""
+    text = _decode_bytes(value)
+    return _ADJACENT_WORDS.sub(_decode_words, text) if "=?" in text else text
+
+
+def encode_text(text: str) -> str:
+    """The header that says `text`: as it is where that is ASCII and a header can hold it."""
+    is_plain = text.isascii() and (text.isprintable() or is_header_value(text))
+    if is_plain and text == text.strip(" \t"):
+        return text
+    return _encode_words(text)
+
+
+def readable_header(name: str, value: str) -> str:
+    """A header that a client gave an object, as latin-1 shows its bytes, for all clients to read.
+
+    ASCII stays as it is: browsers look for ``attachment`` in it, and caches for ``max-age``.
+    """
+    if value.isascii():
+        return value
+    text = _decode_bytes(value)
+    if name in _WITH_PARAMETERS:
+        text = _extend_parameters(text)
+    return _TEXT_BEYOND_ASCII.sub(lambda match: _encode_words(match.group()), text)
+
+
+def _decode_bytes(value: str) -> str:
+    if value.isascii():
+        return value
+    try:
+        return value.encode("latin-1").decode("utf-8")
+    except UnicodeError:
+        return value
+
+
+def _decode_words(match: re.Match[str]) -> str:
+    """The text of words that follow one another, or themselves where they can't be decoded. Some
+    clients cut a text into words in the middle of a character.
+    """
+    decoded = []
+    for charset, group in groupby(_WORD.finditer(match.group()), lambda word: word[1].lower()):
+        words = list(group)
+        try:
+            decoded.append(b"".join(map(_payload, words)).decode(charset))
+        except (binascii.Error, UnicodeDecodeError):
+            decoded.append(" ".join(word.group() for word in words))
+    return "".join(decoded)
+
+
+def _payload(word: re.Match[str]) -> bytes:
+    _, encoding, text = word.groups()
+    raw = text.encode("ascii", "replace")
+    if encoding in "qQ":
+        return binascii.a2b_qp(raw, header=True)
+    return binascii.a2b_base64(raw, strict_mode=True) if raw else b""
+
+
+def _extend_parameters(text: str) -> str:
+    """Gives each parameter with more than ASCII in it a second one, as RFC 8187 writes it, which
+    wins wherever it is understood.
+    """
+    names = {match[1].lower() for match in _PARAMETER.finditer(text)}
+
+    def extend(match: re.Match[str]) -> str:
+        name, value = match.groups()
+        if value.isascii() or not name.isascii():
+            return match.group()
+        plain = f"; {name}={_BEYOND_ASCII.sub('_', value)}"
+        if f"{name.lower()}*" in names:
+            return plain
+        content = _ESCAPED.sub(r"\1", value[1:-1]) if value[0] == '"' else value.strip(" \t")
+        return f"{plain}; {name}*=UTF-8''{uri_encode(content.encode())}"
+
+    return _PARAMETER.sub(extend, text)
+
+
+def _encode_words(text: str) -> str:
+    """Encoded words, each of whole characters. Mostly ASCII text stays legible, as in S3."""
+    characters = [character.encode("utf-8", "replace") for character in text]
+    if sum(map(str.isascii, text)) * 2 > len(text):
+        encoded = [b"".join([_Q_ENCODED[byte] for byte in each]) for each in characters]
+        return " ".join([f"=?UTF-8?Q?{word.decode()}?=" for word in _pack(encoded, _Q_SIZE_MAX)])
+    words = [binascii.b2a_base64(word, newline=False) for word in _pack(characters, _B_SIZE_MAX)]
+    return " ".join([f"=?UTF-8?B?{word.decode()}?=" for word in words])
+
+
+def _pack(pieces: list[bytes], size_bytes_max: int) -> list[bytes]:
+    """The pieces in order, as many together as have room."""
+    packed = [b""]
+    for piece in pieces:
+        if len(packed[-1]) + len(piece) > size_bytes_max:
+            packed.append(b"")
+        packed[-1] += piece
+    return packed

@@ -1,0 +1,128 @@
+"""The shared parts of listings: parameters, owners, and the restore status of archived objects.
+Source: S3 API Reference, "ListObjectsV2", "RestoreStatus".
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket.model.errors import InvalidArgument
+from rucket.model.storage_classes import ARCHIVE_CLASSES
+from rucket.service.identity.users import display_name_of
+from rucket.state.archives import restoration_at
+from rucket.state.rows import find_object
+from rucket.wire.http.timestamps import format_iso8601
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from rucket.model.records import ObjectMetadata
+    from rucket.service.authorization.requester import Requester
+    from rucket.service.gateway import Gateway
+    from rucket.service.s3.listing import ListedObject
+    from rucket.wire.http.request_target import QueryParameters
+    from rucket.wire.s3.protocol.operation import S3Request
+
+KEYS_MAX = 1000
+_NUMBER_MAX = 2**31 - 1
+_DIGITS_MAX = 10
+_ATTRIBUTES = "x-amz-optional-object-attributes"
+_RESTORE_STATUS = "RestoreStatus"
+
+
+def parse_limit(
+    query: QueryParameters, name: str = "max-keys", *, default: int = KEYS_MAX, at_least: int = 0
+) -> int:
+    """How many entries the client wants, at most `default`.
+
+    Raises:
+        InvalidArgument: it isn't a number from `at_least` to 2,147,483,647.
+    """
+    text = query.single(name)
+    if not text:
+        return default
+    digits = text.removeprefix("-")
+    if not (digits.isascii() and digits.isdigit()) or len(digits) > _DIGITS_MAX:
+        raise _invalid(name, text, "Provided {name} not an integer or within integer range")
+    number = int(text)
+    if not at_least <= number <= _NUMBER_MAX:
+        message = f"Argument {{name}} must be an integer between {at_least} and {_NUMBER_MAX}"
+        raise _invalid(name, text, message)
+    return min(number, default)
+
+
+def parse_url_encoding(query: QueryParameters) -> bool:
+    """Whether keys are to be percent-encoded in the answer.
+
+    Raises:
+        InvalidArgument: another encoding is asked for.
+    """
+    encoding = query.single("encoding-type")
+    if not encoding:
+        return False
+    if encoding.lower() != "url":
+        raise _invalid("encoding-type", encoding, "Invalid Encoding Method specified in Request")
+    return True
+
+
+def _invalid(name: str, value: str, message: str) -> InvalidArgument:
+    return InvalidArgument(message.format(name=name), ArgumentName=name, ArgumentValue=value)
+
+
+def owners_of(gateway: Gateway, requester: Requester, owner_ids: set[str]) -> dict[str, str]:
+    """The display names of users, by canonical id; anonymous requesters see none."""
+    if requester.is_anonymous:
+        return {}
+    with gateway.index.snapshot() as snapshot:
+        return {each: display_name_of(gateway.settings, snapshot, each) for each in owner_ids}
+
+
+def wants_restores(request: S3Request) -> bool:
+    """Whether a listing is to have the restore status.
+
+    Raises:
+        InvalidArgument: another attribute is requested.
+    """
+    wanted = request.headers.get(_ATTRIBUTES)
+    if wanted is None:
+        return False
+    if any(each.strip(" \t") != _RESTORE_STATUS for each in wanted.split(",")):
+        raise InvalidArgument(
+            "Invalid attribute name specified.", ArgumentName=_ATTRIBUTES, ArgumentValue=wanted
+        )
+    return True
+
+
+def restore_elements(
+    request: S3Request, gateway: Gateway, bucket_id: int, entries: Sequence[ListedObject]
+) -> Mapping[str, str]:
+    """The elements of those objects on a page that are restored, or will be, by key.
+
+    Raises:
+        InvalidArgument: as `wants_restores`.
+    """
+    if not wants_restores(request):
+        return {}
+    archived = [key for key, entry in entries if entry.storage_class in ARCHIVE_CLASSES]
+    with gateway.index.snapshot() as snapshot:
+        found = {key: find_object(snapshot, bucket_id, key) for key in archived}
+    return {
+        key: element
+        for key, metadata in found.items()
+        if metadata is not None and (element := restore_element(metadata, request.received_ms))
+    }
+
+
+def restore_element(metadata: ObjectMetadata, now_ms: int) -> str:
+    """The element of an object; empty for one that isn't restored."""
+    found = restoration_at(metadata, now_ms)
+    if found is None:
+        return ""
+    if found.available_ms > now_ms:
+        status = "<IsRestoreInProgress>true</IsRestoreInProgress>"
+    else:
+        status = (
+            "<IsRestoreInProgress>false</IsRestoreInProgress>"
+            f"<RestoreExpiryDate>{format_iso8601(found.expires_ms)}</RestoreExpiryDate>"
+        )
+    return f"<RestoreStatus>{status}</RestoreStatus>"

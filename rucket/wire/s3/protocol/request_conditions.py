@@ -1,0 +1,215 @@
+"""The values of a request for the conditions of bucket policies. Source: IAM User Guide, "AWS
+global condition context keys"; Service Authorization Reference, "Condition keys for Amazon S3".
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+from urllib.parse import parse_qsl
+
+import msgspec
+
+from rucket.model.dates import parse_iso8601
+from rucket.service.authorization.decision import Access
+from rucket.service.authorization.policy_conditions import ROOT_NAME
+from rucket.wire.http.timestamps import format_iso8601, parse_basic
+from rucket.wire.s3.protocol.copy_source import parse_copy_source
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from rucket.service.authorization.requester import Requester
+    from rucket.wire.s3.protocol.operation import S3Request
+
+_REQUEST_TAG = "s3:requestobjecttag/"
+_HEADER = "s3:x-amz-"
+_COPY_SOURCE = "s3:x-amz-copy-source"
+_RETAIN_UNTIL = "x-amz-object-lock-retain-until-date"
+_WRITING = frozenset({"POST", "PUT"})
+_BESIDES = frozenset({"acl", "legal-hold", "restore", "retention", "tagging"})
+_SECOND_MS = 1000
+_DAY_MS = 24 * 60 * 60 * _SECOND_MS
+
+
+class RequestConditions(msgspec.Struct, frozen=True, eq=False):
+    """The `Known` of a request. A Struct, because one is made for every request.
+
+    Attributes:
+        prefix: of a listing that would show the object, where the request isn't one.
+        version_id, etag: of another object than the request's own.
+    """
+
+    request: S3Request
+    prefix: str | None = None
+    version_id: str | None = None
+    etag: str | None = None
+
+    def values(self, key: str) -> Sequence[str] | None:
+        """The values of a condition key; None where the request has none."""
+        request, name = self.request, key.lower()
+        if name.startswith(_REQUEST_TAG):
+            value = _tags(request).get(key[len(_REQUEST_TAG) :])
+        elif name == "s3:requestobjecttagkeys":
+            return tuple(_tags(request)) or None
+        elif name == "aws:principalarn":
+            return _principal_arns(request.requester)
+        elif name == _COPY_SOURCE:
+            value = _copy_source(request)
+        elif name.startswith(_HEADER):
+            value = request.headers.get(name[3:])
+        elif name == "s3:prefix" and self.prefix is not None:
+            value = self.prefix
+        elif name == "s3:versionid" and self.version_id is not None:
+            value = self.version_id
+        elif name == "s3:if-match" and self.etag is not None:
+            value = self.etag
+        else:
+            find = _KEYS.get(name)
+            value = None if find is None else find(request)
+        return None if value is None else (value,)
+
+
+def access_of(
+    request: S3Request,
+    action: str,
+    *,
+    key: str | None = None,
+    prefix: str | None = None,
+    version_id: str | None = None,
+    etag: str | None = None,
+) -> Access:
+    """The access that a request needs.
+
+    Args:
+        action: as policies name it.
+        key: of another object than the request's own.
+        prefix: of a listing that would show the object.
+        version_id: of that object, where the request names one.
+        etag: that the object has to have.
+    """
+    about = request.key if key is None else key
+    known = RequestConditions(request, prefix, version_id, etag)
+    return Access(request.requester, action, about, known)
+
+
+def _principal_arns(requester: Requester) -> Sequence[str] | None:
+    """The ARNs of a requester. The root of an account has two: that of GetCallerIdentity, and the
+    one in policies; a policy that allows only the root may use either.
+    """
+    if requester.is_anonymous or requester.service:
+        return None
+    if requester.identity is None:
+        return requester.caller_arn, requester.arn
+    return (requester.arn,)
+
+
+def _principal_type(requester: Requester) -> str:
+    if requester.is_anonymous:
+        return "Anonymous"
+    return "Account" if requester.identity is None and not requester.service else "User"
+
+
+def _tags(request: S3Request) -> dict[str, str]:
+    """The tags that a request gives to its object, as far as they are in its headers."""
+    return dict(parse_qsl(request.headers.get("x-amz-tagging", ""), keep_blank_values=True))
+
+
+def _copy_source(request: S3Request) -> str | None:
+    header = request.headers.get("x-amz-copy-source")
+    if header is None:
+        return None
+    source = parse_copy_source(header)
+    return f"{source.bucket}/{source.key}"
+
+
+def _claim(request: S3Request) -> str:
+    """The text that names the kind of signature; forms have fields as headers."""
+    headers, query = request.headers, request.query
+    if "authorization" in headers:
+        return headers["authorization"]
+    return query.get("X-Amz-Algorithm") or headers.get("x-amz-algorithm", "")
+
+
+def _signature_version(request: S3Request) -> str | None:
+    if request.requester.is_anonymous:
+        return None
+    return "AWS4-HMAC-SHA256" if _claim(request).startswith("AWS4") else "AWS"
+
+
+def _signature_age(request: S3Request) -> str | None:
+    """Milliseconds; signatures of version 2 don't say when they were made."""
+    if request.requester.is_anonymous or not _claim(request).startswith("AWS4"):
+        return None
+    text = request.query.get("X-Amz-Date") or request.headers.get("x-amz-date", "")
+    signed_ms = parse_basic(text)
+    return None if signed_ms is None else str(max(0, request.received_ms - signed_ms))
+
+
+def _auth_type(request: S3Request) -> str | None:
+    if request.requester.is_anonymous:
+        return None
+    if "authorization" in request.headers:
+        return "REST-HEADER"
+    is_url = "X-Amz-Algorithm" in request.query or "AWSAccessKeyId" in request.query
+    return "REST-QUERY-STRING" if is_url else "POST"
+
+
+def _retention_days(request: S3Request) -> str | None:
+    """The retention of the new object in days."""
+    until_ms = parse_iso8601(request.headers.get(_RETAIN_UNTIL, ""))
+    return None if until_ms is None else str(-(-(until_ms - request.received_ms) // _DAY_MS))
+
+
+def _creates_object(request: S3Request) -> str | None:
+    """Whether the request makes an object: parts are none, nor is an upload that begins. None where
+    it writes no bytes, but tags and the like.
+    """
+    query = request.query
+    if request.key is None or request.method not in _WRITING or not _BESIDES.isdisjoint(query):
+        return None
+    return "false" if "partNumber" in query or "uploads" in query else "true"
+
+
+def _of_header(name: str) -> Callable[[S3Request], str | None]:
+    return lambda request: request.headers.get(name)
+
+
+def _of_query(name: str) -> Callable[[S3Request], str | None]:
+    return lambda request: request.query.get(name)
+
+
+_KEYS: dict[str, Callable[[S3Request], str | None]] = {
+    "aws:currenttime": lambda request: format_iso8601(request.received_ms),
+    "aws:epochtime": lambda request: str(request.received_ms // _SECOND_MS),
+    "aws:principalaccount": lambda request: request.requester.account_id or None,
+    "aws:principalisawsservice": lambda request: str(bool(request.requester.service)).lower(),
+    "aws:principalservicename": lambda request: request.requester.service or None,
+    "aws:principaltype": lambda request: _principal_type(request.requester),
+    "aws:referer": _of_header("referer"),
+    "aws:securetransport": lambda request: "true" if request.scheme == "https" else "false",
+    "aws:sourceaccount": lambda request: request.source_account_id or None,
+    "aws:sourcearn": lambda request: request.source_arn or None,
+    "aws:sourceip": lambda request: request.remote.rpartition(":")[0].strip("[]") or None,
+    "aws:useragent": _of_header("user-agent"),
+    "aws:userid": lambda request: (
+        "anonymous" if request.requester.is_anonymous else request.requester.user_id
+    ),
+    "aws:username": lambda request: request.requester.name if request.requester.identity else None,
+    ROOT_NAME: lambda request: request.requester.name or None,
+    "aws:viaawsservice": lambda _: "false",
+    "s3:authtype": _auth_type,
+    "s3:delimiter": _of_query("delimiter"),
+    "s3:if-match": _of_header("if-match"),
+    "s3:if-none-match": _of_header("if-none-match"),
+    "s3:max-keys": _of_query("max-keys"),
+    "s3:object-lock-legal-hold": _of_header("x-amz-object-lock-legal-hold"),
+    "s3:object-lock-mode": _of_header("x-amz-object-lock-mode"),
+    "s3:object-lock-remaining-retention-days": _retention_days,
+    "s3:object-lock-retain-until-date": _of_header(_RETAIN_UNTIL),
+    "s3:objectcreationoperation": _creates_object,
+    "s3:prefix": _of_query("prefix"),
+    "s3:signatureage": _signature_age,
+    "s3:signatureversion": _signature_version,
+    "s3:tlsversion": lambda request: request.tls_version.removeprefix("TLSv") or None,
+    "s3:versionid": _of_query("versionId"),
+}

@@ -1,0 +1,126 @@
+"""Headers that ask for features missing here: refused, never ignored.
+
+A client that asks for encryption, a lock or a grant and gets a 200 believes that it has it. Values
+that change nothing are fine. A write that is to happen unless there is a certain ETag is refused by
+S3 itself, and here too: clients recognise the server by that. Nor does a write or a deletion look
+at when an object was modified, or a write change a piece of an object. Source: S3 API Reference,
+"PutObject", "CreateBucket"; S3 User Guide, "Access control list (ACL) overview", "How to prevent
+object overwrites with conditional writes".
+"""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING
+
+from rucket.model.errors import InvalidRequest, OperationNotImplemented
+from rucket.wire.s3.protocol import server_side_encryption
+from rucket.wire.s3.protocol.access_control import GRANT_HEADERS
+from rucket.wire.s3.protocol.checksums import HEADER_PREFIX, check_header_name
+from rucket.wire.s3.protocol.common_headers import ORDINARY_HEADERS
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+_PREFIX = "x-amz-"
+_REFUSED = frozenset(
+    {
+        "x-amz-if-match-initiated-time",
+        "x-amz-write-offset-bytes",
+    }
+)
+_PROMISING = ("x-amz-grant-", "x-amz-object-lock-", server_side_encryption.HEADER)
+_KEPT_PROMISES = frozenset(
+    {
+        *GRANT_HEADERS,
+        "x-amz-object-lock-legal-hold",
+        "x-amz-object-lock-mode",
+        "x-amz-object-lock-retain-until-date",
+        server_side_encryption.HEADER,
+        f"{server_side_encryption.HEADER}-aws-kms-key-id",
+        f"{server_side_encryption.HEADER}-bucket-key-enabled",
+        f"{server_side_encryption.HEADER}-context",
+        f"{server_side_encryption.CUSTOMER_PREFIX}algorithm",
+        f"{server_side_encryption.CUSTOMER_PREFIX}key",
+        f"{server_side_encryption.CUSTOMER_PREFIX}key-md5",
+    }
+)
+"""The known headers that give access, lock or encrypt. Others that begin like them are refused: S3
+gets new ones, and a client that sends one relies on it.
+"""
+_RENAME_SOURCE, _RENAMING = "x-amz-rename-source", "RenameObject"
+_COPIED_RANGE = "x-amz-copy-source-range"
+_CONTENT_RANGE = re.compile(r"bytes 0-([0-9]{1,19})/([0-9]{1,19})")
+_NAMESPACE, _GLOBAL = "x-amz-bucket-namespace", "global"
+
+_READING = frozenset({"GET", "HEAD"})
+_CONDITIONAL_WRITES = frozenset({"CompleteMultipartUpload", "CopyObject", "PutObject", _RENAMING})
+_DELETION = "DeleteObject"
+_CONDITIONS_ON_READS = {
+    "if-modified-since": "If-Modified-Since",
+    "if-unmodified-since": "If-Unmodified-Since",
+}
+
+
+def refuse_unsupported_headers(method: str, operation: str, headers: Mapping[str, str]) -> None:
+    """Returns if no header asks for a missing feature.
+
+    Raises:
+        OperationNotImplemented: S3 has it, this server doesn't; ``Header`` names the header.
+        InvalidArgument: a canned ACL, or an encryption, that S3 doesn't have either.
+        InvalidRequest: a decryption key for an object that isn't encrypted, or a checksum by an
+            algorithm that S3 doesn't have.
+    """
+    if headers.keys() <= ORDINARY_HEADERS:
+        return
+    if operation in _CONDITIONAL_WRITES or operation == _DELETION:
+        _refuse_unsupported_conditions(operation, headers)
+    if _RENAME_SOURCE in headers and operation != _RENAMING:
+        raise _not_implemented(_RENAME_SOURCE)
+    if operation == "CopyObject" and _COPIED_RANGE in headers:
+        raise _not_implemented(_COPIED_RANGE)
+    if operation == "PutObject" and not _is_whole(headers.get("content-range")):
+        raise _not_implemented("Content-Range")
+    for name, value in headers.items():
+        if not name.startswith(_PREFIX):
+            continue
+        if name == server_side_encryption.HEADER:
+            server_side_encryption.check_encryption_header(method, operation, value)
+        else:
+            _check(method, name, value)
+
+
+def _refuse_unsupported_conditions(operation: str, headers: Mapping[str, str]) -> None:
+    for name, shown in _CONDITIONS_ON_READS.items():
+        if name in headers and operation != _RENAMING:
+            raise _not_implemented(shown)
+    if "if-none-match" in headers:
+        if headers["if-none-match"] != "*" or operation == _DELETION:
+            raise _not_implemented("If-None-Match")
+        if "if-match" in headers:
+            raise _not_implemented("If-Match,If-None-Match")
+
+
+def _is_whole(content_range: str | None) -> bool:
+    """Whether a body is all of an object, and no piece to be put into one (RFC 9110 §14.5)."""
+    if content_range is None:
+        return True
+    found = _CONTENT_RANGE.fullmatch(content_range)
+    return found is not None and int(found[1]) + 1 == int(found[2])
+
+
+def _check(method: str, name: str, value: str) -> None:
+    is_unknown = name.startswith(_PROMISING) and name not in _KEPT_PROMISES
+    if is_unknown or name in _REFUSED or (name == _NAMESPACE and value != _GLOBAL):
+        raise _not_implemented(name)
+    if name.startswith(HEADER_PREFIX):
+        check_header_name(name)
+    is_about_writing = name.startswith(server_side_encryption.HEADER) and not name.startswith(
+        server_side_encryption.CUSTOMER_PREFIX
+    )
+    if method in _READING and is_about_writing:
+        raise InvalidRequest("The encryption parameters are not applicable to this object.")
+
+
+def _not_implemented(name: str) -> OperationNotImplemented:
+    return OperationNotImplemented(Header=name)

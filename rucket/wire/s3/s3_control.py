@@ -1,0 +1,71 @@
+"""Requests to the S3 Control API, which comes to the same address as S3.
+
+::
+
+    GET /v20180820/tags/arn%3Aaws%3As3%3A%3A%3Aphotos
+    Host: 123456789012.s3.example.com       the account; path style takes any host
+    x-amz-account-id: 123456789012
+
+The account in the host's name is no bucket. Of this API only the tags of buckets are here. Source:
+S3 API Reference, "Amazon S3 Control".
+"""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Final
+
+from rucket.model.errors import InvalidRequest, OperationNotImplemented
+from rucket.wire.http.percent_encoding import percent_decode
+from rucket.wire.http.request_target import RequestTarget
+from rucket.wire.s3.protocol.error_document import message_of, status_of
+from rucket.wire.s3.protocol.operation import S3Response
+from rucket.wire.xml.escaping import escape
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rucket.model.errors import S3Error
+
+ACCOUNT_ID: Final = "x-amz-account-id"
+"""The account of the resource; every request of this API has it, and none of S3's."""
+
+_PREFIX: Final = b"/v20180820/"
+_TAGS: Final = _PREFIX + b"tags/"
+_BUCKET_ARN: Final = re.compile("arn:[a-z-]+:s3:::([^/*]+)")
+_ANY_ARN: Final = re.compile("arn:[a-z-]+:[a-z0-9-]+:.+")
+
+
+def is_s3_control(raw_path: bytes, headers: Mapping[str, str]) -> bool:
+    """Whether a request is for this API, and not for a bucket or key that is called so."""
+    return raw_path.startswith(_PREFIX) and (
+        ACCOUNT_ID in headers or raw_path[len(_TAGS) :].startswith((b"arn:", b"arn%3A", b"arn%3a"))
+    )
+
+
+def resource_of(raw_path: bytes) -> RequestTarget:
+    """The bucket whose tags a request is about.
+
+    Raises:
+        InvalidRequest: the path names no resource.
+        OperationNotImplemented: it isn't about a bucket's tags.
+    """
+    if not raw_path.startswith(_TAGS):
+        raise OperationNotImplemented("Of the S3 Control API there are the tags of buckets alone.")
+    arn = percent_decode(raw_path[len(_TAGS) :])
+    found = _BUCKET_ARN.fullmatch(arn)
+    if found is not None:
+        return RequestTarget(found[1], None, is_control=True)
+    if _ANY_ARN.fullmatch(arn):
+        raise OperationNotImplemented("Only buckets have tags here.", ResourceArn=arn)
+    raise InvalidRequest("The resource isn't named by an ARN.", ResourceArn=arn)
+
+
+def error_response(error: S3Error, request_id: str) -> S3Response:
+    """The answer to a request that can't be carried out; its form isn't that of S3."""
+    document = (
+        f"<ErrorResponse><Error><Code>{error.code}</Code><Message>{escape(message_of(error))}"
+        f"</Message></Error><RequestId>{escape(request_id)}</RequestId></ErrorResponse>"
+    )
+    headers = [("content-type", "application/xml")]
+    return S3Response(status=status_of(error), headers=headers, body=document.encode())

@@ -1,0 +1,293 @@
+"""The lines of S3's server access log, for owners who have the access to a bucket logged.
+
+::
+
+    owner bucket [06/Feb/2019:00:00:38 +0000] 192.0.2.3 requester request-id REST.GET.OBJECT key
+    "GET /bucket/key HTTP/1.1" 200 - 2662992 3462992 70 10 "-" "curl/7.15.1" - host-id SigV4
+    cipher-suite AuthHeader host TLSv1.2 - - us-east-1
+
+One line a request, and one more for each object that it copies or deletes besides. A client's text
+can't pass for another field or line: quotes and unprintable characters are percent-encoded. Keys
+are encoded twice, but once where many are deleted, as S3 does. Signatures, keys and passwords are
+cut out. Source: S3 User Guide, "Amazon S3 server access log format".
+"""
+
+from __future__ import annotations
+
+import base64
+import re
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Final
+
+from rucket.model.configurations import LOGGING
+from rucket.model.errors import S3Error
+from rucket.observe.redaction import redact_target
+from rucket.state.rows import find_bucket
+from rucket.wire.http.percent_encoding import uri_encode
+from rucket.wire.http.request_target import NO_PARAMETERS, parse_query, resolve_target
+from rucket.wire.http.timestamps import MONTHS
+from rucket.wire.s3.protocol.copy_source import parse_copy_source
+from rucket.wire.s3.protocol.request_observer import WEBSITE_OPERATION
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rucket.model.records import BucketInfo
+    from rucket.ports.index import Snapshot
+    from rucket.service.gateway import Gateway
+    from rucket.wire.s3.protocol.copy_source import CopySource
+    from rucket.wire.s3.protocol.request_observer import DeletedKey, RequestReport
+
+_NONE: Final = "-"
+_TEXT_LENGTH_MAX: Final = 8 * 1024
+_TO_ENCODE: Final = re.compile(r"[^!#-~ ]")
+_USER_IN_URL: Final = re.compile(r"//[^/?#@]*@")
+_TOTAL_IN_RANGE: Final = re.compile(r"bytes \d+-\d+/(\d+)")
+_MS: Final = 1000
+_ERRORS: Final = 400
+_METHODS_WITH_BODY: Final = frozenset({"POST", "PUT"})
+_COPIES: Final = {"CopyObject": "OBJECT", "UploadPartCopy": "PART"}
+_RESOURCES: Final = {
+    "AbortMultipartUpload": "UPLOAD",
+    "CompleteMultipartUpload": "UPLOAD",
+    "CreateMultipartUpload": "UPLOADS",
+    "DeleteObjectTagging": "OBJECT_TAGGING",
+    "DeleteObjects": "MULTI_OBJECT_DELETE",
+    "GetBucketAccelerateConfiguration": "ACCELERATE",
+    "GetBucketLogging": "LOGGING_STATUS",
+    "GetBucketPolicy": "BUCKETPOLICY",
+    "GetObjectAttributes": "OBJECT_ATTRIBUTES",
+    "GetObjectLegalHold": "LEGAL_HOLD",
+    "GetObjectLockConfiguration": "OBJECT_LOCK_CONFIGURATION",
+    "GetObjectRetention": "RETENTION",
+    "GetObjectTagging": "OBJECT_TAGGING",
+    "ListMultipartUploads": "UPLOADS",
+    "ListObjectVersions": "BUCKETVERSIONS",
+    "ListParts": "UPLOAD",
+    "PostObject": "OBJECT",
+    "PreflightRequest": "PREFLIGHT",
+    "PutBucketLogging": "LOGGING_STATUS",
+    "PutBucketPolicy": "BUCKETPOLICY",
+    "PutObjectLegalHold": "LEGAL_HOLD",
+    "PutObjectLockConfiguration": "OBJECT_LOCK_CONFIGURATION",
+    "PutObjectRetention": "RETENTION",
+    "PutObjectTagging": "OBJECT_TAGGING",
+    "DeleteBucketPolicy": "BUCKETPOLICY",
+    "RestoreObject": "RESTORE",
+    "UploadPart": "PART",
+}
+"""The resources of operations whose names don't have them in S3's words."""
+
+_WORDS: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")
+_OBJECT_NAME: Final = re.compile(r"(?:Get|Head|Put|Post|Delete|Rename|Restore)Object(Acl)?$")
+_BUCKET_NAME: Final = re.compile(r"(?:Get|Put|Delete)(?:Bucket)?(\w+?)(?:Configuration)?$")
+
+
+class ServerAccessLog:
+    """Writes the lines of requests to buckets whose access is logged."""
+
+    def __init__(self, gateway: Gateway) -> None:
+        self._gateway = gateway
+        self._region = gateway.settings.region
+        self._second, self._second_text = -1, ""
+        self._host_id = base64.b64encode(gateway.settings.node_id.encode()).decode()
+
+    def lines(self, reports: Sequence[RequestReport]) -> list[bytes]:
+        """The lines of some requests; most have none, which costs one look at the index for all.
+
+        Raises:
+            OperatingError: the index can't be read.
+        """
+        sources = [
+            _copy_source(report) if report.operation in _COPIES else None for report in reports
+        ]
+        names = {report.bucket for report in reports} | {each.bucket for each in sources if each}
+        names.discard("")
+        if not names:
+            return []
+
+        def find(snapshot: Snapshot) -> dict[str, BucketInfo]:
+            buckets = {name: find_bucket(snapshot, name) for name in names}
+            return {
+                name: bucket
+                for name, bucket in buckets.items()
+                if bucket is not None and LOGGING in bucket.configurations
+            }
+
+        logged = self._gateway.index.read(find)
+        lines: list[str] = []
+        for report, source in zip(reports, sources, strict=True) if logged else ():
+            if report.bucket in logged:
+                lines += self._lines(report, logged[report.bucket])
+            if source is not None and source.bucket in logged:
+                lines.append(self._copied_line(report, logged[source.bucket], source))
+        return [f"{line}\n".encode() for line in lines]
+
+    def _lines(self, report: RequestReport, bucket: BucketInfo) -> list[str]:
+        path, _, raw_query = report.target.partition("?")
+        query = NO_PARAMETERS
+        key: str | None = None
+        try:
+            query = parse_query(raw_query.encode("latin-1"))
+            host, names = report.headers.get("host", ""), self._gateway.settings.host_names
+            key = resolve_target(host, path.encode("latin-1"), names).key
+        except S3Error:
+            pass  # it was refused for that; the line has it as it came
+        key = report.form_key or key
+        endpoint = "WEBSITE" if report.operation == WEBSITE_OPERATION else "REST"
+        resource = _resource(report.operation, has_key=key is not None)
+        operation = f"{endpoint}.{report.method}.{resource}"
+        if report.operation in _COPIES:
+            operation = f"REST.COPY.{_COPIES[report.operation]}"
+        target = _encoded(redact_target(report.target))
+        return [
+            self._line(
+                report,
+                bucket,
+                operation,
+                _NONE if key is None else _key(key).replace("%", "%25"),
+                report.status,
+                report.error_code,
+                query.get("versionId"),
+                request=f'"{report.method} {target} HTTP/1.1"',
+                sent_bytes=str(report.response_bytes or _NONE),
+                object_size_bytes=_object_size(report),
+            ),
+            *(self._deleted_line(report, bucket, deleted) for deleted in report.deleted),
+        ]
+
+    def _copied_line(self, report: RequestReport, bucket: BucketInfo, source: CopySource) -> str:
+        """The line of a copy's source. Which side of a refused copy was to blame isn't known."""
+        return self._line(
+            report,
+            bucket,
+            f"REST.COPY.{_COPIES[report.operation]}_GET",
+            _key(source.key).replace("%", "%25"),
+            report.status,
+            report.error_code,
+            source.version_id,
+        )
+
+    def _deleted_line(self, report: RequestReport, bucket: BucketInfo, deleted: DeletedKey) -> str:
+        key, refusal = _key(deleted.key), deleted.error_code
+        operation = "BATCH.DELETE.OBJECT"
+        return self._line(
+            report, bucket, operation, key, deleted.status, refusal, deleted.version_id
+        )
+
+    def _time(self, second: int) -> str:
+        """When a request came: most came in the same second as the one before."""
+        if second != self._second:
+            moment = datetime.fromtimestamp(second, UTC)
+            day = f"{moment.day:02}/{MONTHS[moment.month - 1]}/{moment.year}"
+            self._second = second
+            self._second_text = f"[{day}:{moment:%H:%M:%S} +0000]"
+        return self._second_text
+
+    def _line(
+        self,
+        report: RequestReport,
+        bucket: BucketInfo,
+        operation: str,
+        key: str,
+        status: int,
+        error_code: str,
+        version_id: str | None,
+        *,
+        request: str = _NONE,
+        sent_bytes: str = _NONE,
+        object_size_bytes: str = _NONE,
+    ) -> str:
+        headers = report.headers
+        duration_ms = round(report.duration_s * _MS)
+        # How long the body of an upload took to come in isn't known.
+        has_body = report.method in _METHODS_WITH_BODY
+        turnaround = _NONE if has_body else str(round(report.turnaround_s * _MS))
+        signature, authentication = _authentication(report)
+        fields = (
+            bucket.owner_id,
+            bucket.name,
+            self._time(int(report.finished_ms / _MS - report.duration_s)),
+            report.remote.rpartition(":")[0].strip("[]") or _NONE,
+            report.requester_id or _NONE,
+            report.request_id,
+            operation,
+            key,
+            request,
+            str(status),
+            error_code or _NONE,
+            sent_bytes,
+            object_size_bytes,
+            str(duration_ms),
+            turnaround,
+            f'"{_referer(headers.get("referer", ""))}"',
+            f'"{_encoded(headers.get("user-agent", "")) or _NONE}"',
+            uri_encode((version_id or _NONE).encode()),
+            self._host_id,
+            signature,
+            report.cipher_suite or _NONE,
+            authentication,
+            _encoded(headers.get("host", "")).replace(" ", "%20") or _NONE,
+            report.tls_version or _NONE,
+            _NONE,  # access points: there are none
+            _NONE,  # whether an ACL was needed isn't known any more
+            self._region,
+        )
+        return " ".join(fields)
+
+
+def _copy_source(report: RequestReport) -> CopySource | None:
+    try:
+        return parse_copy_source(report.headers.get("x-amz-copy-source", ""))
+    except S3Error:
+        return None
+
+
+def _resource(operation: str, *, has_key: bool) -> str:
+    """The resource of an operation in S3's logs: ``CORS`` of ``GetBucketCors``."""
+    known = _RESOURCES.get(operation)
+    if known is not None:
+        return known
+    found = _OBJECT_NAME.match(operation) if has_key else _BUCKET_NAME.match(operation)
+    if found is not None and found[1]:
+        return _WORDS.sub("_", found[1]).upper()
+    return "OBJECT" if has_key else "BUCKET"
+
+
+def _key(key: str) -> str:
+    return uri_encode(key.encode(), keep_slash=True) or _NONE
+
+
+def _encoded(text: str) -> str:
+    """Latin-1 text that can stand between quotes."""
+    return _TO_ENCODE.sub(lambda found: f"%{ord(found[0]) & 0xFF:02X}", text[:_TEXT_LENGTH_MAX])
+
+
+def _referer(url: str) -> str:
+    """A link may be a signed one."""
+    return _encoded(redact_target(_USER_IN_URL.sub("//", url))) or _NONE
+
+
+def _object_size(report: RequestReport) -> str:
+    """The size of the object that was read, or of the bytes that were sent."""
+    if report.status >= _ERRORS:
+        return _NONE
+    if report.operation in ("PutObject", "UploadPart"):
+        headers = report.headers
+        size = headers.get("x-amz-decoded-content-length", headers.get("content-length", ""))
+        return size if size.isascii() and size.isdigit() else _NONE
+    if report.operation not in ("GetObject", "HeadObject", WEBSITE_OPERATION):
+        return _NONE
+    answer = dict(report.answer_headers)
+    whole = _TOTAL_IN_RANGE.fullmatch(answer.get("content-range", ""))
+    return whole[1] if whole else answer.get("content-length", str(report.response_bytes))
+
+
+def _authentication(report: RequestReport) -> tuple[str, str]:
+    """The version of the signature, and where it was."""
+    if not report.requester_id or report.form_key:  # S3 has no word for forms
+        return _NONE, _NONE
+    claim = report.headers.get("authorization")
+    if claim is not None:
+        return ("SigV4" if claim.startswith("AWS4") else "SigV2"), "AuthHeader"
+    return ("SigV4" if "X-Amz-Algorithm" in report.target else "SigV2"), "QueryString"

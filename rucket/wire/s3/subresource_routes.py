@@ -1,0 +1,222 @@
+"""The subresources of a bucket that configure it: for each the operations of GET, PUT and DELETE.
+
+Source: S3 API Reference, the page of each operation. Where a kind isn't there, its GET answers as
+for a bucket that was never configured so, and its PUT isn't implemented, unless it changes nothing.
+``&id`` behind a subresource is for requests that name one configuration of several.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from rucket.model import configurations as kinds
+from rucket.model import errors
+from rucket.model.replication import REPLICATION
+from rucket.wire.s3.operations.bucket_configurations import (
+    BucketDocument,
+    FixedDocument,
+    absent_configuration,
+    delete_configuration,
+)
+from rucket.wire.s3.operations.bucket_encryption import get_bucket_encryption, put_bucket_encryption
+from rucket.wire.s3.operations.bucket_lifecycle import get_bucket_lifecycle, put_bucket_lifecycle
+from rucket.wire.s3.operations.bucket_policy import (
+    get_bucket_policy,
+    get_bucket_policy_status,
+    put_bucket_policy,
+)
+from rucket.wire.s3.operations.bucket_replication import (
+    get_bucket_replication,
+    put_bucket_replication,
+)
+from rucket.wire.s3.operations.bucket_versioning import get_bucket_versioning, put_bucket_versioning
+from rucket.wire.s3.protocol.operation import Route
+from rucket.wire.s3.protocol.server_side_encryption import BUCKET_CONFIGURATION as ENCRYPTION
+from rucket.wire.s3.validation import configuration_checks as checks
+from rucket.wire.s3.validation.website_checks import check_website
+
+if TYPE_CHECKING:
+    from rucket.wire.xml.reader import Element
+
+_REPORTS = {
+    "analytics": ("BucketAnalytics", "Analytics", "ListBucketAnalyticsConfigurationResult"),
+    "intelligent-tiering": (
+        "BucketIntelligentTiering",
+        "IntelligentTiering",
+        "ListBucketIntelligentTieringConfigurationsOutput",
+    ),
+    "inventory": ("BucketInventory", "Inventory", "ListInventoryConfigurationsResult"),
+    "metrics": ("BucketMetrics", "Metrics", "ListMetricsConfigurationsResult"),
+}
+"""By subresource: the names of operations, actions and lists, for kinds of configurations that no
+bucket here has, and S3 keeps by their ids.
+"""
+_LIST_ENDS = "<IsTruncated>false</IsTruncated>"
+
+
+def _is_paid_by_owner(document: Element) -> bool:
+    payer = document.required_text("Payer")
+    if payer not in ("BucketOwner", "Requester"):
+        raise errors.MalformedXML
+    return payer == "BucketOwner"
+
+
+def _is_not_accelerated(document: Element) -> bool:
+    status = document.required_text("Status")
+    if status not in ("Enabled", "Suspended"):
+        raise errors.MalformedXML
+    return status == "Suspended"
+
+
+_DOCUMENTS: dict[str, BucketDocument[Any] | FixedDocument] = {
+    "accelerate": FixedDocument(
+        operation="BucketAccelerateConfiguration",
+        action="AccelerateConfiguration",
+        root="AccelerateConfiguration",
+        is_the_case=_is_not_accelerated,
+    ),
+    "cors": BucketDocument(
+        operation="BucketCors",
+        action="BucketCORS",
+        name=kinds.CORS,
+        kind=kinds.CorsConfiguration,
+        root="CORSConfiguration",
+        check=checks.check_cors,
+        absence=errors.NoSuchCORSConfiguration,
+    ),
+    "logging": BucketDocument(
+        operation="BucketLogging",
+        action="BucketLogging",
+        name=kinds.LOGGING,
+        kind=kinds.BucketLoggingStatus,
+        root="BucketLoggingStatus",
+        check=checks.check_logging,
+    ),
+    "notification": FixedDocument(
+        operation="BucketNotificationConfiguration",
+        action="BucketNotification",
+        root="NotificationConfiguration",
+        is_the_case=lambda document: not document.children,
+    ),
+    "object-lock": BucketDocument(
+        operation="ObjectLockConfiguration",
+        action="BucketObjectLockConfiguration",
+        name=kinds.OBJECT_LOCK,
+        kind=kinds.RequestedObjectLock,
+        root="ObjectLockConfiguration",
+        check=checks.check_object_lock,
+        absence=errors.ObjectLockConfigurationNotFoundError,
+        stored_kind=kinds.ObjectLockConfiguration,
+    ),
+    "ownershipControls": BucketDocument(
+        operation="BucketOwnershipControls",
+        action="BucketOwnershipControls",
+        name=kinds.OWNERSHIP,
+        kind=kinds.OwnershipControls,
+        root="OwnershipControls",
+        check=checks.check_ownership,
+        absence=errors.OwnershipControlsNotFoundError,
+    ),
+    "publicAccessBlock": BucketDocument(
+        operation="PublicAccessBlock",
+        action="BucketPublicAccessBlock",
+        name=kinds.PUBLIC_ACCESS_BLOCK,
+        kind=kinds.PublicAccessBlock,
+        root="PublicAccessBlockConfiguration",
+        check=lambda block, *_: block,
+        absence=errors.NoSuchPublicAccessBlockConfiguration,
+    ),
+    "requestPayment": FixedDocument(
+        operation="BucketRequestPayment",
+        action="BucketRequestPayment",
+        root="RequestPaymentConfiguration",
+        is_the_case=_is_paid_by_owner,
+        content="<Payer>BucketOwner</Payer>",
+    ),
+    "tagging": BucketDocument(
+        operation="BucketTagging",
+        action="BucketTagging",
+        name=kinds.TAGGING,
+        kind=kinds.Tagging,
+        root="Tagging",
+        check=checks.check_tagging,
+        absence=errors.NoSuchTagSet,
+        put_status=204,
+    ),
+    "website": BucketDocument(
+        operation="BucketWebsite",
+        action="BucketWebsite",
+        name=kinds.WEBSITE,
+        kind=kinds.WebsiteConfiguration,
+        root="WebsiteConfiguration",
+        check=check_website,
+        absence=errors.NoSuchWebsiteConfiguration,
+    ),
+}
+
+READ_ROUTES = {
+    **{name: Route(f"Get{each.operation}", each.get) for name, each in _DOCUMENTS.items()},
+    "encryption": Route("GetBucketEncryption", get_bucket_encryption),
+    "lifecycle": Route("GetBucketLifecycleConfiguration", get_bucket_lifecycle),
+    "policy": Route("GetBucketPolicy", get_bucket_policy),
+    "policyStatus": Route("GetBucketPolicyStatus", get_bucket_policy_status),
+    "replication": Route("GetBucketReplication", get_bucket_replication),
+    "versioning": Route("GetBucketVersioning", get_bucket_versioning),
+    **{
+        subresource: Route(
+            f"List{name}Configurations",
+            FixedDocument(name, f"{action}Configuration", root, content=_LIST_ENDS).get,
+        )
+        for subresource, (name, action, root) in _REPORTS.items()
+    },
+    **{
+        f"{subresource}&id": Route(
+            f"Get{name}Configuration",
+            absent_configuration(f"s3:Get{action}Configuration", errors.NoSuchConfiguration),
+        )
+        for subresource, (name, action, _) in _REPORTS.items()
+    },
+}
+"""By subresource: the operation of GET."""
+
+WRITE_ROUTES = {
+    **{name: Route(f"Put{each.operation}", each.put) for name, each in _DOCUMENTS.items()},
+    "encryption": Route("PutBucketEncryption", put_bucket_encryption),
+    "lifecycle": Route("PutBucketLifecycleConfiguration", put_bucket_lifecycle),
+    "policy": Route("PutBucketPolicy", put_bucket_policy),
+    "replication": Route("PutBucketReplication", put_bucket_replication),
+    "versioning": Route("PutBucketVersioning", put_bucket_versioning),
+}
+"""By subresource: the operation of PUT."""
+
+DELETE_ROUTES = {
+    f"{subresource}&id": Route(
+        f"Delete{name}Configuration",
+        absent_configuration(f"s3:Put{action}Configuration", errors.NoSuchConfiguration),
+    )
+    for subresource, (name, action, _) in _REPORTS.items()
+} | {
+    subresource: Route(f"Delete{operation}", delete_configuration(f"s3:{action}", name))
+    for subresource, operation, action, name in (
+        ("cors", "BucketCors", "PutBucketCORS", kinds.CORS),
+        ("encryption", "BucketEncryption", "PutEncryptionConfiguration", ENCRYPTION),
+        ("lifecycle", "BucketLifecycle", "PutLifecycleConfiguration", kinds.LIFECYCLE),
+        (
+            "ownershipControls",
+            "BucketOwnershipControls",
+            "PutBucketOwnershipControls",
+            kinds.OWNERSHIP,
+        ),
+        ("policy", "BucketPolicy", "DeleteBucketPolicy", kinds.POLICY),
+        (
+            "publicAccessBlock",
+            "PublicAccessBlock",
+            "PutBucketPublicAccessBlock",
+            kinds.PUBLIC_ACCESS_BLOCK,
+        ),
+        ("replication", "BucketReplication", "PutReplicationConfiguration", REPLICATION),
+        ("tagging", "BucketTagging", "PutBucketTagging", kinds.TAGGING),
+        ("website", "BucketWebsite", "DeleteBucketWebsite", kinds.WEBSITE),
+    )
+}
+"""By subresource: the operation of DELETE."""

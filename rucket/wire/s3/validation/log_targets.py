@@ -1,0 +1,55 @@
+"""The buckets that access logs go to."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket.model.configurations import OBJECT_LOCK
+from rucket.model.errors import InvalidTargetBucketForLogging
+from rucket.service.authorization.access_control_list import Grant
+from rucket.service.authorization.actions import FULL_CONTROL
+from rucket.service.authorization.decision import OWNER_ENFORCED, object_ownership
+from rucket.service.s3.new_objects import NO_ACL, RequestedAcl
+from rucket.state.rows import find_bucket
+
+if TYPE_CHECKING:
+    from rucket.model.configurations import LoggingEnabled
+    from rucket.model.records import BucketInfo
+    from rucket.ports.index import Snapshot
+
+
+def find_target(snapshot: Snapshot, source: BucketInfo, enabled: LoggingEnabled) -> BucketInfo:
+    """The bucket that a log is to go to. Whether it lets the log in counts once there is something
+    to deliver: tools configure the log before the target's policy.
+
+    Raises:
+        InvalidTargetBucketForLogging: it isn't there, isn't the owner's, or locks its objects.
+    """
+    name = enabled.target_bucket
+    target = find_bucket(snapshot, name)
+    if target is None:
+        raise InvalidTargetBucketForLogging(
+            "The target bucket for logging does not exist", TargetBucket=name
+        )
+    if target.owner_id != source.owner_id:
+        message = "The owner for the bucket to be logged and the target bucket must be the same."
+        raise InvalidTargetBucketForLogging(message, TargetBucket=name)
+    if OBJECT_LOCK in target.configurations:
+        raise InvalidTargetBucketForLogging(
+            "The target bucket for logging must not have Object Lock enabled.", TargetBucket=name
+        )
+    return target
+
+
+def acl_of_logs(target: BucketInfo, enabled: LoggingEnabled) -> RequestedAcl:
+    """The ACL of logs: full control for the owner, and the grants in the configuration."""
+    granted = enabled.target_grants
+    if granted is None or not granted.grant or object_ownership(target) == OWNER_ENFORCED:
+        return NO_ACL
+    others = (
+        Grant(permission=g.permission, grantee_id=g.grantee.id or "", group=g.grantee.uri or "")
+        for g in granted.grant
+    )
+    return RequestedAcl(
+        grants=(Grant(permission=FULL_CONTROL, grantee_id=target.owner_id), *others)
+    )

@@ -1,0 +1,1 @@
+"""Static website hosting: the website endpoint, redirects and error pages."""

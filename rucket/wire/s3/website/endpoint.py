@@ -1,0 +1,185 @@
+"""The websites of buckets: GET and HEAD for anybody, as a browser wants them.
+
+::
+
+    all requests are redirected ────────────────────────────> 301, to the same path elsewhere
+    a routing rule fits the key ────────────────────────────> 3xx
+    /, folder/ ── the index document in it     key ── the object
+        ├── it says that it has moved ──────────────────────> 301
+        ├── it is there, and for everybody ─────────────────> 200, 206, 304
+        ├── key isn't there, but an index in key/ ──────────> 302, to key/
+        ├── a routing rule fits the error ──────────────────> 3xx
+        └── otherwise ──> the error document, or S3's own page, with the status of the error
+
+All visitors are anonymous: signatures aren't looked at, and visitors see the objects that anonymous
+requests to S3 may read. Queries are for scripts in the pages. Source: S3 User Guide, "Hosting a
+static website using Amazon S3", "Key differences between a website endpoint and a REST API
+endpoint".
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from rucket.model.configurations import WEBSITE, WebsiteConfiguration, find_configuration
+from rucket.model.errors import MethodNotAllowed, NoSuchBucket, NoSuchWebsiteConfiguration, S3Error
+from rucket.service.index_prefetch import fetch, look
+from rucket.service.s3.buckets import existing_bucket
+from rucket.service.s3.versions import accessible_metadata
+from rucket.state.rows import find_object
+from rucket.wire.http.headers import REDIRECT_LOCATION
+from rucket.wire.s3.objects.object_request import read_rows_of, reading_access
+from rucket.wire.s3.operations.get_object import get_object, head_object
+from rucket.wire.s3.protocol.addresses import scheme_of
+from rucket.wire.s3.protocol.error_document import status_of
+from rucket.wire.s3.protocol.header_text import decode_text
+from rucket.wire.s3.protocol.operation import S3Response
+from rucket.wire.s3.website.error_pages import error_headers, error_page
+from rucket.wire.s3.website.redirects import find_rule, path_of, redirected_path, url_text
+
+if TYPE_CHECKING:
+    from rucket.model.configurations import RoutingRule
+    from rucket.model.records import BucketInfo
+    from rucket.ports.index import Snapshot
+    from rucket.service.gateway import Gateway
+    from rucket.wire.s3.protocol.operation import S3Request
+
+_METHODS = ("GET", "HEAD")
+_OK = 200
+_MOVED_PERMANENTLY = 301
+_FOUND = 302
+_FOUND_HEADERS = (("x-amz-error-code", "Found"), ("x-amz-error-message", "Resource Found"))
+_CLIENT_ERRORS = range(400, 500)
+_ABOUT_ONE_VERSION = frozenset(
+    {"if-match", "if-modified-since", "if-none-match", "if-range", "if-unmodified-since", "range"}
+)
+
+
+async def show_page(request: S3Request, gateway: Gateway, raw_query: str) -> S3Response:
+    """Answers a visitor.
+
+    Args:
+        request: anonymous, and without a query.
+        raw_query: as it came, for where the visitor may be sent.
+
+    Raises:
+        MethodNotAllowed: they want something else than to see.
+        NoSuchBucket, NoSuchWebsiteConfiguration: there is no such website.
+        S3Error: there is no such page, or not for them; `show_error` answers then.
+    """
+    if request.method not in _METHODS:
+        raise MethodNotAllowed(Method=request.method, ResourceType="OBJECT")
+    bucket, website = _find_website(request, gateway)
+    key = request.key or ""
+    everything = website.redirect_all_requests_to
+    if everything is not None:
+        scheme = everything.protocol or scheme_of(request, gateway.settings)
+        query = f"?{url_text(raw_query)}" if raw_query else ""
+        return _redirect(f"{scheme}://{everything.host_name}{path_of(key)}{query}")
+    if (rule := find_rule(website, key, None)) is not None:
+        return _redirect_by(rule, request, gateway)
+    assert website.index_document is not None, "a website has one, or redirects everything"
+    index = website.index_document.suffix
+    is_folder = not key or key.endswith("/")
+    try:
+        return await _show_object(request, gateway, bucket, f"{key}{index}" if is_folder else key)
+    except S3Error as error:
+        if not is_folder and await _is_index_below(request, gateway, bucket, f"{key}/{index}"):
+            return _redirect(f"{path_of(key)}/", _FOUND, *_FOUND_HEADERS)
+        if (rule := find_rule(website, key, status_of(error))) is not None:
+            return _redirect_by(rule, request, gateway)
+        raise
+
+
+async def show_error(
+    request: S3Request, gateway: Gateway, error: S3Error, host_id: str
+) -> S3Response:
+    """The website's own page for errors, where it has one; else S3's.
+
+    Args:
+        request: as for `show_page`.
+    """
+    status = status_of(error)
+    found = None
+    if request.method in _METHODS and status in _CLIENT_ERRORS:
+        with suppress(NoSuchBucket, NoSuchWebsiteConfiguration):
+            found = _find_website(request, gateway)
+    if found is None or found[1].error_document is None:
+        return error_page(error, request.request_id, host_id)
+    bucket, document = found[0], found[1].error_document
+    headers = {
+        name: value for name, value in request.headers.items() if name not in _ABOUT_ONE_VERSION
+    }
+    asked = msgspec.structs.replace(request, headers=headers)
+    try:
+        response = await _show_object(asked, gateway, bucket, document.key)
+    except S3Error as document_error:
+        return error_page(error, request.request_id, host_id, document_error)
+    if response.status == _OK:
+        response.status = status
+    response.headers += error_headers(error)
+    return response
+
+
+def _find_website(request: S3Request, gateway: Gateway) -> tuple[BucketInfo, WebsiteConfiguration]:
+    name = request.bucket or ""
+    bucket = gateway.index.read(lambda snapshot: existing_bucket(snapshot, name))
+    website = find_configuration(bucket, WEBSITE, WebsiteConfiguration)
+    if website is None:
+        raise NoSuchWebsiteConfiguration(BucketName=name)
+    return bucket, website
+
+
+async def _show_object(
+    request: S3Request, gateway: Gateway, bucket: BucketInfo, key: str
+) -> S3Response:
+    """The answer of S3 to a GET or HEAD, unless the object has a redirect: conditions and ranges
+    are about its bytes, and don't count then.
+    """
+    asked = msgspec.structs.replace(request, key=key)
+    access = reading_access(asked, "s3:GetObject")
+    await fetch(gateway, partial(read_rows_of, asked))
+    metadata = gateway.index.read(
+        lambda snapshot: accessible_metadata(snapshot, access, bucket, None)
+    )
+    location = metadata.content_headers.get(REDIRECT_LOCATION)
+    if location is not None:
+        return _redirect(url_text(decode_text(location)))
+    return await (head_object if request.method == "HEAD" else get_object)(asked, gateway)
+
+
+async def _is_index_below(
+    request: S3Request, gateway: Gateway, bucket: BucketInfo, index: str
+) -> bool:
+    """Whether the visitor has left out the slash behind a folder: they asked for nothing that is
+    there, and may read the index document in it.
+    """
+    access = reading_access(msgspec.structs.replace(request, key=index), "s3:GetObject")
+
+    def find(snapshot: Snapshot) -> bool:
+        if find_object(snapshot, bucket.bucket_id, request.key or "") is not None:
+            return False
+        with suppress(S3Error):
+            accessible_metadata(snapshot, access, bucket, None)
+            return True
+        return False
+
+    return await look(gateway, find)
+
+
+def _redirect_by(rule: RoutingRule, request: S3Request, gateway: Gateway) -> S3Response:
+    scheme = rule.redirect.protocol or scheme_of(request, gateway.settings)
+    host = rule.redirect.host_name or request.host
+    path = redirected_path(rule, request.key or "")
+    status = rule.redirect.http_redirect_code or _MOVED_PERMANENTLY
+    return _redirect(f"{scheme}://{host}{path}", status)
+
+
+def _redirect(
+    location: str, status: int = _MOVED_PERMANENTLY, *more: tuple[str, str]
+) -> S3Response:
+    return S3Response(status, [("location", location), *more])

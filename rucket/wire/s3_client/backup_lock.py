@@ -1,0 +1,264 @@
+"""The lock that lets one process at a time change the backups in a bucket.
+
+The lock needs only read-after-write consistency for single keys. It uses neither listings nor
+wall clocks, and it does not depend on conditional writes.
+
+::
+
+    LOCK          a token of the holder; absent or "released" if the lock is free
+    LOCK.claim    a token of the process that most recently tried to acquire the lock
+
+Acquisition is the fast path of Lamport's mutual exclusion algorithm ("A Fast Mutual Exclusion
+Algorithm"): write the claim, see that the lock is free, write the lock, and see that the claim is
+unchanged. At most one process passes all four steps, however their requests interleave.
+
+The holder writes no heartbeat, because a bucket with Object Lock would retain every version. It
+reads the claim periodically, and rewrites the lock only in response to a new claim. A contender
+takes over a lock that stays unchanged for four periods after its claim. The holder's lease lasts
+three periods from its last check, so the holder stops before a takeover can happen.
+
+Earlier releases use only ``LOCK``, with conditional writes and a heartbeat. Their heartbeat looks
+like a response to a claim. Writes of ``LOCK`` are conditional where the store supports it, so that
+those releases are excluded too. If one of them takes the lock over, the holder stops.
+"""
+
+from __future__ import annotations
+
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from rucket.model.errors import BackupTargetError
+from rucket.service.bucket_replication.targets import ReplicaRefusedError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    from rucket.ports.clock import Clock
+    from rucket.ports.random import Random
+    from rucket.ports.threads import Threads
+    from rucket.wire.s3_client.backup_bucket import BackupBucket
+
+PERIOD_S: Final = 10.0
+"""How often the holder checks the lock and the claim."""
+
+_LOCK: Final = "LOCK"
+_CLAIM: Final = "LOCK.claim"
+_RELEASED: Final = b"released"
+_CLAIMED: Final = b"claimed "
+_RENEWED: Final = b"renewed "
+_TOKEN_SIZE_BYTES: Final = 16
+_LEASE_PERIODS: Final = 3
+_TAKEOVER_PERIODS: Final = 4
+_STEPS_PER_PERIOD: Final = 10
+_CLAIMS_MAX: Final = 3
+_POLL_S: Final = 0.2
+_BUSY: Final = "another backup is being made there. Wait until it has finished."
+
+
+class _Stored(NamedTuple):
+    """The content and ETag of an object. Both are empty if it does not exist."""
+
+    content: bytes = b""
+    etag: str = ""
+
+
+class S3BackupLock:
+    """The lock of one prefix. All calls block."""
+
+    def __init__(
+        self,
+        bucket: BackupBucket,
+        threads: Threads,
+        random: Random,
+        clock: Clock,
+        sleep: Callable[[float], None],
+        period_s: float,
+    ) -> None:
+        self._bucket = bucket
+        self._threads = threads
+        self._random = random
+        self._clock = clock
+        self._sleep = sleep
+        self._period_s = period_s
+        self._mutex = threads.lock()
+        self._is_conditional = True
+        self._is_held = False
+        self._loss = ""
+        self._tokens: set[bytes] = set()
+        self._answered_claim = b""
+        self._checked_s = 0.0
+
+    @contextmanager
+    def held(self) -> Iterator[None]:
+        """Holds the lock. If its last holder was killed, this waits for four periods.
+
+        Raises:
+            BackupTargetError: another process holds the lock.
+        """
+        self._acquire()
+        is_over: list[bool] = []
+        ended = self._threads.signal()
+        self._threads.start(lambda: self._watch(is_over, ended.set), "backup-lock")
+        try:
+            yield
+        finally:
+            is_over.append(True)
+            ended.wait()
+            with suppress(BackupTargetError):  # the next backup takes the lock over
+                self._release()
+            self._is_held = False
+
+    def raise_if_lost(self) -> None:
+        """Raises BackupTargetError if an earlier check found that the lock is lost."""
+        if self._loss:
+            raise self._bucket.error(
+                f"the lock of the backup is lost: {self._loss}. Run the backup again when no other "
+                "backup is running."
+            )
+
+    def check(self) -> None:
+        """Confirms with the store that the lock is still held, and responds to a new claim.
+
+        Raises:
+            BackupTargetError: the lock is not held, or the store is unreachable.
+        """
+        with self._mutex:
+            if not self._is_held:
+                raise self._bucket.error("this process does not hold the lock of the backup")
+            self._loss = self._loss or self._renew()
+            self.raise_if_lost()
+
+    def check_unless_recent(self) -> None:
+        """Like `check`, but sends no request if the last check was moments ago."""
+        self.raise_if_lost()
+        if not self._is_held or self._age_s() >= self._period_s / _STEPS_PER_PERIOD:
+            self.check()
+            if not self._has_lease():
+                raise self._bucket.error("the store responds too slowly to confirm the lock")
+
+    def _acquire(self) -> None:
+        for _ in range(_CLAIMS_MAX):
+            before = self._read(_LOCK)
+            claim = self._new_token(_CLAIMED)
+            self._bucket.request("PUT", _CLAIM, body=claim)
+            found = self._read(_LOCK)
+            is_free = found.content in {b"", _RELEASED}
+            # The holder may already have responded to the claim, so compare with the earlier read.
+            is_available = is_free or (found == before and self._stays_unchanged(found))
+            # Safety needs only the second check of the claim. This one keeps a process that has
+            # already lost from disturbing the winner.
+            self._require_claim(claim)
+            self._tokens.clear()
+            if is_available and self._replace(found, _CLAIMED):
+                started_s = self._clock.monotonic_s()
+                self._require_claim(claim)
+                self._answered_claim, self._checked_s = claim, started_s
+                self._is_held, self._loss = True, ""
+                return
+            # The other writer may have given up because of this claim, so claim again.
+        raise self._bucket.error(_BUSY)
+
+    def _stays_unchanged(self, found: _Stored) -> bool:
+        """Waits until the holder's lease has certainly expired.
+
+        Returns:
+            False if another contender wrote the lock meanwhile.
+
+        Raises:
+            BackupTargetError: the holder is alive.
+        """
+        for _ in range(_TAKEOVER_PERIODS * _STEPS_PER_PERIOD):
+            self._sleep(self._period_s / _STEPS_PER_PERIOD)
+            current = self._read(_LOCK)
+            if current != found:
+                if current.content.startswith(_CLAIMED):
+                    return False
+                raise self._bucket.error(_BUSY)
+        return True
+
+    def _require_claim(self, claim: bytes) -> None:
+        found = self._read(_CLAIM).content
+        if not found:
+            raise self._bucket.error(
+                f"{_CLAIM} was written, but cannot be read back. Either another backup has just "
+                "finished, or the store loses writes. Run the backup again."
+            )
+        if found != claim:
+            raise self._bucket.error(_BUSY)
+
+    def _renew(self) -> str:
+        """Extends the lease. Returns why the lock is lost, or an empty string."""
+        started_s = self._clock.monotonic_s()
+        claim = self._read(_CLAIM).content
+        found = self._read(_LOCK)
+        is_own = found.content in self._tokens
+        # During the lease, another contender's token is the late write of a process that lost
+        # the acquisition. That process has given up.
+        if not is_own and not (found.content.startswith(_CLAIMED) and self._has_lease()):
+            return "another process has replaced or removed it"
+        if not is_own or claim != self._answered_claim:
+            if not (self._has_lease() and self._replace(found, _RENEWED) and self._has_lease()):
+                return "another backup claimed it, and this process did not respond in time"
+            self._answered_claim = claim
+        self._checked_s = started_s
+        return ""
+
+    def _replace(self, found: _Stored, kind: bytes) -> bool:
+        """Writes a new token over `found`. Returns False if another process wrote first."""
+        token = self._new_token(kind)
+        self._tokens.add(token)
+        if self._is_conditional:
+            condition = {"if-match": found.etag} if found.etag else {"if-none-match": "*"}
+            try:
+                self._bucket.request("PUT", _LOCK, headers=condition, body=token)
+            except (BackupTargetError, FileNotFoundError) as error:
+                if not isinstance(error.__cause__, ReplicaRefusedError):
+                    raise
+                current = self._read(_LOCK)
+                if current != found:
+                    return current.content == token  # a retry failed after a lost response
+            else:
+                return True
+        # The condition was true, so the store refuses conditions as such, usually with status 501.
+        self._bucket.request("PUT", _LOCK, body=token)
+        self._is_conditional = False
+        return True
+
+    def _release(self) -> None:
+        self.check()
+        for name in (_CLAIM, _LOCK):
+            with suppress(BackupTargetError, FileNotFoundError):
+                self._bucket.request("DELETE", name, before_attempt=self._require_lease)
+        if self._read(_LOCK).content in self._tokens:  # the bucket does not allow deletes
+            self._bucket.request("PUT", _LOCK, body=_RELEASED, before_attempt=self._require_lease)
+
+    def _require_lease(self) -> None:
+        if not self._has_lease() or self._read(_LOCK).content not in self._tokens:
+            raise self._bucket.error("the lock of the backup is no longer held")
+
+    def _watch(self, is_over: list[bool], end: Callable[[], None]) -> None:
+        try:
+            while not is_over and not self._loss:
+                self._sleep(_POLL_S)
+                if self._age_s() >= self._period_s:
+                    # A failed check does not extend the lease, and the next poll retries it.
+                    with suppress(BackupTargetError):
+                        self.check()
+        finally:
+            end()
+
+    def _age_s(self) -> float:
+        return self._clock.monotonic_s() - self._checked_s
+
+    def _has_lease(self) -> bool:
+        return self._age_s() < _LEASE_PERIODS * self._period_s
+
+    def _new_token(self, kind: bytes) -> bytes:
+        return kind + self._random.token_bytes(_TOKEN_SIZE_BYTES).hex().encode()
+
+    def _read(self, name: str) -> _Stored:
+        try:
+            response = self._bucket.request("GET", name)
+        except FileNotFoundError:
+            return _Stored()
+        return _Stored(response.body, response.headers.get("etag", ""))

@@ -1,0 +1,146 @@
+"""The `BackupTarget` port on a bucket of another S3 store."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from rucket.model.errors import BackupTargetError, S3Error
+from rucket.ports.backup_target import BLOBS, ListedFile
+from rucket.service.bucket_replication.targets import ReplicaRefusedError
+from rucket.wire.s3_client.backup_bucket import BackupBucket, S3Place
+from rucket.wire.s3_client.backup_lock import PERIOD_S, S3BackupLock
+from rucket.wire.s3_client.listing_progress import (
+    IncompleteListingError,
+    ListingProgress,
+    is_truncated,
+)
+from rucket.wire.s3_client.peer import ANSWER_SIZE_BYTES_MAX
+from rucket.wire.xml.reader import parse_document
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+    from contextlib import AbstractContextManager
+
+    from rucket.ports.disk import Buffer
+    from rucket.ports.random import Random
+    from rucket.ports.threads import Threads
+    from rucket.wire.s3_client.peer import S3Peer
+    from rucket.wire.xml.reader import Element
+
+
+class S3BackupTarget:
+    """See `BackupTarget`.
+
+    Args:
+        threads: provides the thread that watches the lock.
+        random: provides the tokens of the lock.
+        period_s: how often the lock is checked.
+    """
+
+    def __init__(
+        self,
+        peer: S3Peer,
+        place: S3Place,
+        threads: Threads,
+        random: Random,
+        sleep: Callable[[float], None],
+        period_s: float = PERIOD_S,
+    ) -> None:
+        self._prefix = place.prefix
+        self._bucket = BackupBucket(peer, place, sleep)
+        self._lock = S3BackupLock(self._bucket, threads, random, peer.clock, sleep, period_s)
+
+    def lock(self) -> AbstractContextManager[None]:
+        """See `BackupTarget.lock` and `S3BackupLock.held`."""
+        return self._lock.held()
+
+    def check_lock(self) -> None:
+        """See `BackupTarget.check_lock`."""
+        self._lock.check()
+
+    def write(self, name: str, data: Buffer) -> None:
+        """See `BackupTarget.write`."""
+        self._bucket.request("PUT", name, body=data, before_attempt=self._lock.raise_if_lost)
+
+    def read(self, name: str, size_bytes_max: int | None = None) -> bytes:
+        """See `BackupTarget.read`."""
+        found = b""
+        while True:
+            left = ANSWER_SIZE_BYTES_MAX
+            if size_bytes_max is not None:
+                left = min(left, size_bytes_max - len(found))
+            headers = {"range": f"bytes={len(found)}-{len(found) + left - 1}"}
+            try:
+                answer = self._bucket.request("GET", name, headers=headers)
+            except BackupTargetError as error:
+                cause = error.__cause__
+                if isinstance(cause, ReplicaRefusedError) and cause.code == "InvalidRange":
+                    return found  # an empty object satisfies no range
+                raise
+            found += answer.body
+            whole = answer.headers.get("content-range", "").rpartition("/")[2]
+            wanted = int(whole) if whole.isdecimal() else len(found)
+            if len(found) >= min(wanted, size_bytes_max or wanted) or not answer.body:
+                return found
+
+    def list_names(self, folder: str) -> list[str]:
+        """See `BackupTarget.list_names`."""
+        return sorted({file.name.removeprefix(f"{folder}/") for file in self._list(folder)})
+
+    def list_blob_files(self) -> Iterator[ListedFile]:
+        """See `BackupTarget.list_blob_files`."""
+        return self._list(BLOBS)
+
+    def remove(self, name: str) -> None:
+        """See `BackupTarget.remove`. In a versioned bucket this creates a delete marker."""
+        try:
+            with suppress(FileNotFoundError):
+                self._bucket.request("DELETE", name, before_attempt=self._lock.check_unless_recent)
+        except BackupTargetError as error:
+            if not isinstance(error.__cause__, ReplicaRefusedError):
+                raise
+            raise self._bucket.error(
+                f"the store refused to delete {name} ({error.__cause__}). The next backup tries "
+                "again. If the refusal is not intended, allow s3:DeleteObject."
+            ) from error
+
+    def _list(self, folder: str) -> Iterator[ListedFile]:
+        prefix = f"{self._prefix}{folder}/"
+        progress = ListingProgress()
+        marker: dict[str, str] = {}
+        greatest = ""
+        try:
+            while True:
+                query = {"list-type": "2", "prefix": prefix, **marker}
+                body = self._bucket.request("GET", "", query).body
+                page = parse_document(body, "ListBucketResult", ANSWER_SIZE_BYTES_MAX)
+                entries = [_entry(each) for each in page.children_named("Contents")]
+                for key, size_bytes in entries:
+                    # Some tools create an empty object for each folder.
+                    if key.startswith(prefix) and not key.endswith("/"):
+                        yield ListedFile(key.removeprefix(self._prefix), size_bytes)
+                if not is_truncated(page, "NextContinuationToken"):
+                    return
+                if token := page.optional_text("NextContinuationToken"):
+                    marker = {"continuation-token": token}
+                else:
+                    marker = {"start-after": entries[-1][0]} if entries else {}
+                last = max((key for key, _ in entries), default="")
+                progress.advance(marker, has_new_entries=last > greatest)
+                greatest = max(greatest, last)
+        except S3Error as error:
+            raise self._bucket.error(
+                f"the listing of {prefix} is not a valid ListObjectsV2 response. Check that "
+                "backup.url is an S3 endpoint."
+            ) from error
+        except IncompleteListingError as error:
+            raise self._bucket.error(
+                f"the listing of {prefix} is incomplete: {error}. Try again, and check the store "
+                "if the error persists."
+            ) from error
+
+
+def _entry(element: Element) -> tuple[str, int | None]:
+    size = element.optional_text("Size") or ""
+    return element.required_text("Key"), int(size) if size.isdecimal() else None

@@ -1,0 +1,233 @@
+"""The client of another S3 server: signs requests, and tells refusals from errors that pass."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from contextlib import aclosing
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from rucket.model.errors import S3Error
+from rucket.ports.http_peer import PeerLostError, PeerRequest, UnspeakableError
+from rucket.service.bucket_replication.targets import (
+    ReplicaRefusedError,
+    TargetAwayError,
+    TargetFailedError,
+)
+from rucket.wire.http.percent_encoding import uri_encode
+from rucket.wire.sigv4.canonical_request import SignedRequest
+from rucket.wire.sigv4.payload_hash import PayloadKind
+from rucket.wire.sigv4.signer import SigningCredentials, sign_headers
+from rucket.wire.xml.reader import parse_document
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Callable, Mapping
+
+    from rucket.ports.clock import Clock
+    from rucket.ports.disk import Buffer
+    from rucket.ports.http_peer import HttpPeer, PeerAnswer, PeerCall
+    from rucket.ports.tasks import Tasks
+
+T = TypeVar("T")
+
+ANSWER_SIZE_BYTES_MAX: Final = 8 * 1024 * 1024
+_PASSING_STATUSES: Final = frozenset({408, 429, 502, 503, 504})
+_READ_STATUSES: Final = frozenset({200, 206})
+_SETTINGS_CODES: Final = frozenset(
+    """
+    ExpiredToken InvalidAccessKeyId InvalidSecurity InvalidToken RequestTimeTooSkewed
+    SignatureDoesNotMatch
+    """.split()
+)
+"""Errors that no object or bucket causes: an operator has to mend keys or a clock."""
+
+_TRANSIT_CODES: Final = frozenset(
+    """
+    BadDigest ConditionalRequestConflict IncompleteBody OperationAborted RequestTimeout
+    XAmzContentSHA256Mismatch
+    """.split()
+)
+
+_REGION_CODES: Final = frozenset(
+    """
+    AuthorizationHeaderMalformed IllegalLocationConstraintException InvalidRegion PermanentRedirect
+    """.split()
+)
+_REGION: Final = re.compile(r"[A-Za-z0-9-]{1,64}")
+_REGION_IN_BODY: Final = re.compile(rb"<Region>([^<]*)</Region>")
+
+
+class WrongRegionError(ReplicaRefusedError):
+    """A request was signed for the wrong region, or sent to the endpoint of the wrong region.
+
+    Args:
+        region: the region that the server expects; empty if it names none.
+    """
+
+    def __init__(self, message: str, code: str, region: str) -> None:
+        super().__init__(message, code)
+        self.region = region
+
+
+@dataclass(frozen=True, slots=True)
+class S3Peer:
+    """Another S3 server.
+
+    Attributes:
+        tasks: with threads of their own, which wait for it.
+    """
+
+    peer: HttpPeer
+    credentials: SigningCredentials = field(repr=False)
+    tasks: Tasks
+    clock: Clock
+
+    async def ask(
+        self,
+        method: str,
+        bucket: str,
+        key: str = "",
+        query: Mapping[str, str] | None = None,
+        headers: Mapping[str, str] | None = None,
+        body: bytes = b"",
+    ) -> PeerAnswer:
+        """The answer to a request with a small body.
+
+        Raises:
+            TargetAwayError: there is none, or it can't answer now.
+            ReplicaRefusedError: it refuses.
+        """
+        return await self.tasks.run_blocking(
+            self.ask_here, method, bucket, key, query, headers, body
+        )
+
+    def ask_here(
+        self,
+        method: str,
+        bucket: str,
+        key: str = "",
+        query: Mapping[str, str] | None = None,
+        headers: Mapping[str, str] | None = None,
+        body: Buffer = b"",
+    ) -> PeerAnswer:
+        """As `ask`, in this thread: it blocks."""
+        digest = hashlib.sha256(body).hexdigest()
+        request = self._request(method, bucket, key, query, headers, len(body), digest)
+        answer = _with_target_errors(self._ask, request, body)
+        if method == "GET" and answer.status in _READ_STATUSES:
+            return answer  # an object's bytes may look like an error
+        return _checked(answer)
+
+    async def send(
+        self,
+        bucket: str,
+        key: str,
+        query: Mapping[str, str] | None,
+        headers: Mapping[str, str],
+        size_bytes: int,
+        body: AsyncGenerator[Buffer],
+    ) -> PeerAnswer:
+        """The same for a PUT with any body, which isn't held whole.
+
+        Raises:
+            CorruptionError, DeviceError: by `body`.
+        """
+        kind = PayloadKind.UNSIGNED.value
+        request = self._request("PUT", bucket, key, query, headers, size_bytes, kind)
+        async with aclosing(body):
+            first = await anext(body, b"")
+            if len(first) == size_bytes:
+                return _checked(await self._run(self._ask, request, first))
+            call = await self._run(self.peer.begin, request)
+            try:
+                is_taken = await self.tasks.run_blocking(_is_taken, call, first)
+                while is_taken and (piece := await anext(body, b"")):
+                    is_taken = await self.tasks.run_blocking(_is_taken, call, piece)
+                answer = await self._run(call.finish)  # an early refusal may say why
+            except BaseException:
+                call.close()
+                raise
+        return _checked(answer)
+
+    def _ask(self, request: PeerRequest, body: Buffer) -> PeerAnswer:
+        call = self.peer.begin(request)
+        if body:
+            _is_taken(call, body)
+        return call.finish()
+
+    def _request(
+        self,
+        method: str,
+        bucket: str,
+        key: str,
+        query: Mapping[str, str] | None,
+        headers: Mapping[str, str] | None,
+        size_bytes: int,
+        payload_hash: str,
+    ) -> PeerRequest:
+        path = f"/{bucket}" + (f"/{uri_encode(key.encode(), keep_slash=True)}" if key else "")
+        parameters = "&".join(
+            f"{uri_encode(name.encode())}={uri_encode(value.encode())}"
+            for name, value in (query or {}).items()
+        )
+        sent = {"host": self.peer.host, "user-agent": "rucket", **(headers or {})}
+        signed = SignedRequest(method, path.encode(), parameters.encode(), sent)
+        sent |= sign_headers(signed, self.credentials, self.clock.wall_ms(), payload_hash)
+        target = f"{path}?{parameters}" if parameters else path
+        return PeerRequest(method, target, sent, size_bytes)
+
+    async def _run(self, work: Callable[..., T], *arguments: Any) -> T:
+        return await self.tasks.run_blocking(_with_target_errors, work, *arguments)
+
+
+def _with_target_errors(work: Callable[..., T], *arguments: Any) -> T:
+    """The result of `work`; failures of the connection are raised as those of a target."""
+    try:
+        return work(*arguments)
+    except PeerLostError as error:
+        raise TargetAwayError(str(error)) from error
+    except UnspeakableError as error:
+        raise ReplicaRefusedError(str(error)) from error
+
+
+def _is_taken(call: PeerCall, piece: Buffer) -> bool:
+    try:
+        call.send(piece)
+    except PeerLostError:
+        return False
+    return True
+
+
+def _checked(answer: PeerAnswer) -> PeerAnswer:
+    """An answer that says that it was done."""
+    is_error = answer.status // 100 != 2  # noqa: PLR2004 - 2xx
+    if not is_error and b"<Error>" not in answer.body[:1024]:
+        return answer
+    code, message = _error_of(answer.body)
+    text = f"{code or answer.status}: {message}" if message else code or f"status {answer.status}"
+    needs_mending = code in _SETTINGS_CODES
+    if answer.status in _PASSING_STATUSES or needs_mending or code == "SlowDown":
+        raise TargetAwayError(text, needs_mending=needs_mending)
+    if answer.status == 500 or not is_error or code in _TRANSIT_CODES:  # noqa: PLR2004
+        raise TargetFailedError(text)
+    if code in _REGION_CODES or answer.status == 301:  # noqa: PLR2004
+        raise WrongRegionError(text, code, _expected_region(answer))
+    raise ReplicaRefusedError(text, code)
+
+
+def _expected_region(answer: PeerAnswer) -> str:
+    named = _REGION_IN_BODY.search(answer.body)
+    region = answer.headers.get("x-amz-bucket-region") or (
+        named[1].decode("latin-1") if named else ""
+    )
+    return region if _REGION.fullmatch(region) else ""
+
+
+def _error_of(body: bytes) -> tuple[str, str]:
+    """Code and message of an error document; empty where there is none."""
+    try:
+        document = parse_document(body, "Error", ANSWER_SIZE_BYTES_MAX)
+        return document.optional_text("Code") or "", document.optional_text("Message") or ""
+    except S3Error:
+        return "", ""

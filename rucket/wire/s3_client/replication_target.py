@@ -1,0 +1,459 @@
+"""Replicas on another S3 server: another Rucket, AWS, or any that speaks as they do.
+
+An object goes as it came, at once or in the same parts, so that its replica has the same entity tag
+and checksums; the other server compares them. Only an object that is too large for one request is
+cut into parts. Bytes are read, decrypted and sent piece by piece.
+
+``x-amz-replication-status: REPLICA`` tells another Rucket, or MinIO, that it isn't to be replicated
+again. Version ids are the other server's own: changes in place (tags and locks) go to the version
+that has the same entity tag. ACLs name users of this server, and stay here.
+"""
+
+from __future__ import annotations
+
+import binascii
+import hashlib
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, NamedTuple
+from urllib.parse import unquote_plus, urlencode
+
+from rucket.model.configurations import Tag, Tagging, TagSet
+from rucket.model.dates import parse_iso8601
+from rucket.model.encryption import SSE_S3, decode_encryption_record
+from rucket.model.errors import (
+    AccessDenied,
+    CorruptionError,
+    EncryptionKeyError,
+    InvalidRequest,
+    S3Error,
+)
+from rucket.model.records import PartSummary, Retention
+from rucket.service.bucket_replication.target_users import may_use_target
+from rucket.service.bucket_replication.targets import (
+    ReplicaRefusedError,
+    ReplicaThere,
+    TargetAwayError,
+    TargetFailedError,
+)
+from rucket.service.reading import ByteSpan, ContentStream
+from rucket.service.s3.objects import open_object
+from rucket.state.causality import IN_PLACE
+from rucket.state.object_lock import is_stricter
+from rucket.state.object_versions import find_version, name_of
+from rucket.wire.http.timestamps import format_exact_iso8601
+from rucket.wire.s3.objects.object_request import ORIGINAL, REPLICATION_STATUS
+from rucket.wire.s3.protocol.header_text import encode_text
+from rucket.wire.s3.protocol.user_metadata import PREFIX
+from rucket.wire.s3_client.listing_progress import (
+    IncompleteListingError,
+    ListingProgress,
+    is_truncated,
+)
+from rucket.wire.s3_client.peer import ANSWER_SIZE_BYTES_MAX
+from rucket.wire.xml.configurations import write_configuration
+from rucket.wire.xml.reader import parse_document
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+
+    from rucket.model.records import Checksum, Content, ObjectMetadata
+    from rucket.model.replication import Place, ReplicationRule
+    from rucket.ports.disk import Buffer
+    from rucket.ports.index import Snapshot
+    from rucket.service.bucket_replication.targets import SourceVersion
+    from rucket.service.gateway import Gateway
+    from rucket.wire.s3_client.peer import S3Peer
+
+PUT_SIZE_BYTES_MAX: Final = 5 * 1024**3
+"""The largest object that S3 takes at once."""
+
+_PART_SIZE_BYTES_MIN: Final = 512 * 1024**2
+_PARTS_MAX: Final = 10_000
+_PART_ATTEMPTS_MAX: Final = 5
+_PART_RETRY_S: Final = 1.0
+_MD5_LENGTH: Final = 32
+_KNOWN_EVERYWHERE: Final = frozenset({"CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"})
+_REPLICA: Final = {REPLICATION_STATUS: "REPLICA"}
+_BYPASSING: Final = {**_REPLICA, "x-amz-bypass-governance-retention": "true"}
+_NO_LOCKS: Final = InvalidRequest.code
+"""The error code of a bucket without object lock."""
+
+CHANGED_THERE: Final = frozenset({"tags", "retention", "legal_hold"})
+"""The changes in place that go to other servers: an ACL names users of this one."""
+
+
+@dataclass(frozen=True, slots=True)
+class RemoteTarget:
+    """The `ReplicaTarget` for buckets of another server.
+
+    Attributes:
+        name: of the target, as the configuration has it.
+        wait_s: how long to wait before so many bytes are sent.
+    """
+
+    gateway: Gateway
+    name: str
+    peer: S3Peer
+    wait_s: Callable[[int], float]
+
+    async def put_version(self, source: SourceVersion, place: Place, rule: ReplicationRule) -> None:
+        """See `ReplicaTarget.put_version`."""
+        self._check_owner(source)
+        metadata = source.metadata
+        encryption = metadata.encryption
+        if encryption is not None and decode_encryption_record(encryption).method != SSE_S3:
+            raise ReplicaRefusedError(
+                "it is encrypted under a key of a client or a key service, and doesn't leave this "
+                "server"
+            )
+        headers = _headers_of(metadata, rule, self.gateway.clock.wall_ms())
+        parts = _parts_of(metadata)
+        try:
+            if parts:
+                await self._put_parts(source, place, headers, parts)
+            else:
+                await self._put_at_once(source, place, headers)
+        except _VersionGoneError:
+            return  # it has been removed for good while it was sent
+        except S3Error as error:
+            raise ReplicaRefusedError(f"{error.code}: {error}") from error
+        except (CorruptionError, EncryptionKeyError) as error:
+            if self._is_there(source):
+                raise ReplicaRefusedError(str(error)) from error
+
+    def _is_there(self, source: SourceVersion) -> bool:
+        """Whether an unreadable version still exists: else its bytes have gone with it."""
+        with self.gateway.index.snapshot() as snapshot:
+            name = name_of(source.metadata)
+            return find_version(snapshot, source.bucket.bucket_id, source.key, name) is not None
+
+    async def put_delete_marker(self, source: SourceVersion, place: Place) -> None:
+        """See `ReplicaTarget.put_delete_marker`."""
+        self._check_owner(source)
+        await self.peer.ask("DELETE", place.bucket, source.key, headers=_REPLICA)
+
+    async def change_version(self, source: SourceVersion, place: Place) -> None:
+        """See `ReplicaTarget.change_version`."""
+        self._check_owner(source)
+        changed = source.changed or IN_PLACE
+        if not CHANGED_THERE.intersection(changed):
+            return
+        there = await self.list_versions(place, source.key)
+        same = [replica for replica in there if replica.etag == source.metadata.etag]
+        if source.rank >= len(same):
+            return
+        replica = _Replica(self.peer, place.bucket, source.key, same[source.rank].version_id)
+        if "tags" in changed:
+            tags = tuple(Tag(key=key, value=value) for key, value in source.metadata.tags.items())
+            document = write_configuration(Tagging(tag_set=TagSet(tag=tags)), "Tagging")
+            await replica.put("tagging", document)
+        is_held = source.metadata.legal_hold
+        if "legal_hold" in changed and (is_held or source.changed):
+            await _bring_legal_hold(replica, is_on=is_held)
+        if "retention" in changed:
+            await self._bring_retention(replica, source)
+
+    async def _bring_retention(self, replica: _Replica, source: SourceVersion) -> None:
+        wanted = source.metadata.retention
+        if wanted is not None and wanted.retain_until_ms <= self.gateway.clock.wall_ms():
+            wanted = None  # it locks nothing any more, and servers take no such date
+        if not source.changed and (
+            wanted is None or not is_stricter(wanted, await _retention_of(replica))
+        ):
+            return
+        document = _retention_document(wanted)
+        try:
+            await replica.put("retention", document)
+        except ReplicaRefusedError as error:
+            if wanted is None and error.code == _NO_LOCKS:
+                return
+            if error.code != AccessDenied.code:
+                raise
+            # It gets shorter or weaker, which takes a permission that others needn't have.
+            await replica.put("retention", document, _BYPASSING)
+
+    async def newest_of(
+        self, sources: Sequence[SourceVersion], place: Place
+    ) -> SourceVersion | None:
+        """See `ReplicaTarget.newest_of`. Another Rucket says it."""
+        answer = await self.peer.ask("HEAD", place.bucket, sources[0].key, headers=_REPLICA)
+        newest = answer.headers.get(ORIGINAL)
+        return next((each for each in sources if each.metadata.version_id.hex() == newest), None)
+
+    async def list_versions(self, place: Place, key: str) -> Sequence[ReplicaThere]:
+        """See `ReplicaTarget.list_versions`."""
+        found: dict[ReplicaThere, None] = {}  # ordered, and without entries that pages repeat
+        query = {"versions": "", "prefix": key, "encoding-type": "url"}
+        marker: dict[str, str] = {}
+        progress = ListingProgress()
+        while True:
+            answer = await self.peer.ask("GET", place.bucket, query=query | marker)
+            try:
+                page = parse_document(answer.body, "ListVersionsResult", ANSWER_SIZE_BYTES_MAX)
+                versions = [
+                    each for each in page.children if each.name in {"Version", "DeleteMarker"}
+                ]
+                own = [each for each in versions if unquote_plus(each.required_text("Key")) == key]
+                count_before = len(found)
+                found |= dict.fromkeys(
+                    ReplicaThere(
+                        (each.optional_text("ETag") or "").strip('"'),
+                        each.required_text("VersionId"),
+                        each.name == "DeleteMarker",
+                    )
+                    for each in own
+                )
+                # The key sorts before all longer keys that it is a prefix of.
+                if not is_truncated(page, "NextKeyMarker") or len(own) < len(versions):
+                    return list(found)
+                marker = {}
+                if next_key := page.optional_text("NextKeyMarker"):
+                    marker["key-marker"] = unquote_plus(next_key)
+                    if next_version := page.optional_text("NextVersionIdMarker"):
+                        marker["version-id-marker"] = next_version
+                    elif marker["key-marker"] == key and own:
+                        # A key marker alone would skip the key's remaining versions.
+                        marker["version-id-marker"] = own[-1].required_text("VersionId")
+                progress.advance(marker, has_new_entries=len(found) > count_before)
+            except S3Error as error:
+                raise ReplicaRefusedError("it lists versions in a form of its own") from error
+            except IncompleteListingError as error:
+                raise ReplicaRefusedError(
+                    f"the listing of versions in bucket {place.bucket} is incomplete: {error}"
+                ) from error
+
+    def _check_owner(self, source: SourceVersion) -> None:
+        settings, owner_id = self.gateway.settings, source.bucket.owner_id
+        with self.gateway.index.snapshot() as snapshot:
+            is_allowed = may_use_target(settings, snapshot, self.name, owner_id)
+        if not is_allowed:
+            raise ReplicaRefusedError("the target isn't for buckets of this owner")
+
+    async def _put_at_once(
+        self, source: SourceVersion, place: Place, headers: dict[str, str]
+    ) -> None:
+        metadata = source.metadata
+        headers = {**headers, **_checksum_header(metadata.checksum)}
+        if len(metadata.etag) == _MD5_LENGTH:
+            digest = binascii.b2a_base64(bytes.fromhex(metadata.etag), newline=False)
+            headers["content-md5"] = digest.decode()
+        body = self._bytes_of(source, ByteSpan(0, metadata.size_bytes))
+        await self.peer.send(place.bucket, source.key, None, headers, metadata.size_bytes, body)
+
+    async def _put_parts(
+        self,
+        source: SourceVersion,
+        place: Place,
+        headers: dict[str, str],
+        parts: Sequence[PartSummary],
+    ) -> None:
+        checksum = source.metadata.checksum
+        if all(_checksum_header(part.checksum) for part in parts) and checksum is not None:
+            headers = {
+                **headers,
+                "x-amz-checksum-algorithm": checksum.algorithm,
+                "x-amz-checksum-type": checksum.type,
+            }
+        created = await self.peer.ask("POST", place.bucket, source.key, {"uploads": ""}, headers)
+        try:
+            document = parse_document(
+                created.body, "InitiateMultipartUploadResult", ANSWER_SIZE_BYTES_MAX
+            )
+            upload = {"uploadId": document.required_text("UploadId")}
+        except S3Error as error:
+            raise ReplicaRefusedError("it begins uploads in a form of its own") from error
+        try:
+            listed, offset = [], 0
+            for part in parts:
+                span = ByteSpan(offset, part.size_bytes)
+                etag = await self._put_part(source, place, upload, part, span)
+                listed.append(_listed_part(part, etag))
+                offset += part.size_bytes
+            body = f"<CompleteMultipartUpload>{''.join(listed)}</CompleteMultipartUpload>".encode()
+            await self.peer.ask("POST", place.bucket, source.key, upload, _REPLICA, body)
+        except BaseException:
+            self.gateway.tasks.spawn(self._abort(source, place, upload), "abort upload")
+            raise
+
+    async def _put_part(
+        self,
+        source: SourceVersion,
+        place: Place,
+        upload: dict[str, str],
+        part: PartSummary,
+        span: ByteSpan,
+    ) -> str:
+        """Sends a part, a few times if need be: earlier parts needn't be sent again then."""
+        query = {"partNumber": str(part.part_number), **upload}
+        headers = _checksum_header(part.checksum)
+        metadata = source.metadata
+        if not headers and (metadata.retention is not None or metadata.legal_hold):
+            headers = {"content-md5": await self._md5_of(source, span)}  # locks take none without
+        for attempt in range(1, _PART_ATTEMPTS_MAX + 1):
+            md5 = None if headers else hashlib.md5(usedforsecurity=False)
+            body = self._bytes_of(source, span, md5)
+            try:
+                answer = await self.peer.send(
+                    place.bucket, source.key, query, headers, span.size_bytes, body
+                )
+                etag = answer.headers.get("etag", "").strip('"')
+                if md5 is not None and _is_md5(answer.headers) and etag != md5.hexdigest():
+                    raise TargetFailedError("a part has arrived as something else")
+            except TargetAwayError:
+                if attempt == _PART_ATTEMPTS_MAX:
+                    raise
+                await self.gateway.tasks.sleep(_PART_RETRY_S * attempt)
+            else:
+                return etag
+        raise AssertionError("the last attempt returns or raises")
+
+    async def _md5_of(self, source: SourceVersion, span: ByteSpan) -> str:
+        md5 = hashlib.md5(usedforsecurity=False)
+        async for _ in self._bytes_of(source, span, md5):
+            pass
+        return _base64(md5)
+
+    async def _abort(self, source: SourceVersion, place: Place, upload: dict[str, str]) -> None:
+        try:
+            await self.peer.ask("DELETE", place.bucket, source.key, upload)
+        except (TargetAwayError, ReplicaRefusedError):
+            return  # a lifecycle rule there ends it
+
+    async def _bytes_of(
+        self, source: SourceVersion, span: ByteSpan, md5: hashlib._Hash | None = None
+    ) -> AsyncGenerator[Buffer]:
+        """The bytes in `span`, verified; `md5` sees them, too."""
+        if not span.size_bytes:
+            return
+
+        def find(snapshot: Snapshot) -> tuple[ObjectMetadata, Content]:
+            name = name_of(source.metadata)
+            found = find_version(snapshot, source.bucket.bucket_id, source.key, name)
+            if found is None:
+                raise _VersionGoneError
+            return found
+
+        opened = await open_object(self.gateway, find, lambda _: span)
+        if not isinstance(opened.body, ContentStream):
+            await self.gateway.tasks.sleep(self.wait_s(len(opened.body)))
+            if md5 is not None:
+                md5.update(opened.body)
+            yield opened.body
+            return
+        try:
+            async for piece in opened.body:
+                await self.gateway.tasks.sleep(self.wait_s(len(piece)))
+                if md5 is not None:
+                    md5.update(piece)
+                yield piece
+        finally:
+            await opened.body.aclose()
+
+
+class _Replica(NamedTuple):
+    """A version on the other server."""
+
+    peer: S3Peer
+    bucket: str
+    key: str
+    version_id: str
+
+    async def put(
+        self, subresource: str, document: bytes, headers: Mapping[str, str] = _REPLICA
+    ) -> None:
+        """Changes something of it."""
+        digest = _base64(hashlib.md5(document, usedforsecurity=False))
+        query = {subresource: "", "versionId": self.version_id}
+        headers = {**headers, "content-md5": digest}
+        await self.peer.ask("PUT", self.bucket, self.key, query, headers, document)
+
+
+async def _bring_legal_hold(replica: _Replica, *, is_on: bool) -> None:
+    status = "ON" if is_on else "OFF"
+    try:
+        await replica.put(
+            "legal-hold", f"<LegalHold><Status>{status}</Status></LegalHold>".encode()
+        )
+    except ReplicaRefusedError as error:
+        if is_on or error.code != _NO_LOCKS:
+            raise
+
+
+async def _retention_of(replica: _Replica) -> Retention | None:
+    """How long a version is locked there; None where that isn't said."""
+    query = {"retention": "", "versionId": replica.version_id}
+    try:
+        answer = await replica.peer.ask("GET", replica.bucket, replica.key, query)
+        found = parse_document(answer.body, "Retention", ANSWER_SIZE_BYTES_MAX)
+        until_ms = parse_iso8601(found.optional_text("RetainUntilDate") or "")
+        return Retention(found.optional_text("Mode") or "", until_ms or 0)
+    except (ReplicaRefusedError, S3Error):
+        return None
+
+
+def _retention_document(retention: Retention | None) -> bytes:
+    if retention is None:
+        return b"<Retention/>"
+    until = format_exact_iso8601(retention.retain_until_ms)
+    mode, date = f"<Mode>{retention.mode}</Mode>", f"<RetainUntilDate>{until}</RetainUntilDate>"
+    return f"<Retention>{mode}{date}</Retention>".encode()
+
+
+class _VersionGoneError(Exception):
+    """The version is gone, and needn't be sent any more."""
+
+
+def _headers_of(metadata: ObjectMetadata, rule: ReplicationRule, now_ms: int) -> dict[str, str]:
+    """The headers of a replica."""
+    headers = {**metadata.content_headers, **_REPLICA, ORIGINAL: metadata.version_id.hex()}
+    headers |= {
+        f"{PREFIX}{name}": encode_text(value) for name, value in metadata.user_metadata.items()
+    }
+    headers["x-amz-storage-class"] = rule.destination.storage_class or metadata.storage_class
+    if metadata.tags:
+        headers["x-amz-tagging"] = urlencode(metadata.tags)
+    if rule.destination.account is not None:
+        headers["x-amz-expected-bucket-owner"] = rule.destination.account
+    if metadata.retention is not None and metadata.retention.retain_until_ms > now_ms:
+        until = format_exact_iso8601(metadata.retention.retain_until_ms)
+        headers["x-amz-object-lock-mode"] = metadata.retention.mode
+        headers["x-amz-object-lock-retain-until-date"] = until
+    if metadata.legal_hold:
+        headers["x-amz-object-lock-legal-hold"] = "ON"
+    return headers
+
+
+def _parts_of(metadata: ObjectMetadata) -> Sequence[PartSummary]:
+    """The parts that an object is sent in; none for one that is sent at once."""
+    if metadata.parts or metadata.size_bytes <= PUT_SIZE_BYTES_MAX:
+        return metadata.parts
+    size_bytes = max(_PART_SIZE_BYTES_MIN, -(-metadata.size_bytes // _PARTS_MAX))
+    return [
+        PartSummary(number, min(size_bytes, metadata.size_bytes - offset))
+        for number, offset in enumerate(range(0, metadata.size_bytes, size_bytes), 1)
+    ]
+
+
+def _checksum_header(checksum: Checksum | None) -> dict[str, str]:
+    """The checksum of the sent bytes, where other servers know its algorithm."""
+    if checksum is None or checksum.algorithm not in _KNOWN_EVERYWHERE or "-" in checksum.value:
+        return {}
+    return {f"x-amz-checksum-{checksum.algorithm.lower()}": checksum.value}
+
+
+def _is_md5(headers: Mapping[str, str]) -> bool:
+    """Whether an entity tag is the MD5 of the bytes: not under a key of AWS's key service."""
+    return "aws:kms" not in headers.get("x-amz-server-side-encryption", "")
+
+
+def _listed_part(part: PartSummary, etag: str) -> str:
+    checksum = ""
+    if part.checksum is not None and _checksum_header(part.checksum):
+        name = f"Checksum{part.checksum.algorithm}"
+        checksum = f"<{name}>{part.checksum.value}</{name}>"
+    number = f"<PartNumber>{part.part_number}</PartNumber>"
+    return f"<Part>{number}<ETag>&quot;{etag}&quot;</ETag>{checksum}</Part>"
+
+
+def _base64(digest: hashlib._Hash) -> str:
+    return binascii.b2a_base64(digest.digest(), newline=False).decode()

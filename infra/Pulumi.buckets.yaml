@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=../docs/stack.schema.json
 # One region whose buckets are configured in full. What stands under a bucket's settings are the
 # documents of S3's API, as `aws s3api put-bucket-…` takes them, in YAML.
 config:

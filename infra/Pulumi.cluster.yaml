@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=../docs/stack.schema.json
 # One region of three nodes, with a bucket and a user in it.
 config:
   rucket:topology:

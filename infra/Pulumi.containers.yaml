@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=../docs/stack.schema.json
 # One region in a container. Needs a container engine, and the image: make image.
 config:
   rucket:topology:

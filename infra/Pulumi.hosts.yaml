@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=../docs/stack.schema.json
 # Two regions that replicate, of three nodes each, on six hosts that are reached by SSH.
 config:
   rucket:topology:

@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=../docs/stack.schema.json
 # Two regions that replicate, of three pods each, in two namespaces of the Kubernetes that kubectl uses.
 config:
   rucket:topology:

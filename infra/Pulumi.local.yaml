@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=../docs/stack.schema.json
 # Two regions on this machine that replicate: what is written to one is read in the other.
 config:
   rucket:topology:

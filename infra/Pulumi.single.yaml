@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=../docs/stack.schema.json
 # One region with a bucket and a user in it, and nothing left behind when it is destroyed.
 config:
   rucket:topology:

@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=../../docs/stack.schema.json
 # A region of three nodes in three zones of Frankfurt.
 config:
   aws:region: eu-central-1

@@ -57,7 +57,7 @@ def test_a_region_in_kubernetes_needs_no_more_than_a_namespace() -> None:
 @pytest.mark.parametrize(
     ("config", "path", "reason"),
     [
-        (declared(pods={"replicas": 2}), "regions[0].kubernetes.replicas", "two bear no loss"),
+        (declared(pods={"replicas": 2}), "regions[0].kubernetes.replicas", "cannot survive"),
         (declared(pods={"zone": "a"}), "regions[0].kubernetes.zone", "is not known here"),
         (declared(nodes=[{"name": "n"}]), "regions[0].nodes", "kubernetes.replicas"),
         (declared(kubernetes=None), "regions[0].kubernetes", "which namespace"),

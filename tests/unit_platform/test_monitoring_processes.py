@@ -181,7 +181,7 @@ def test_every_node_of_a_stack_is_watched() -> None:
     [
         ({"port": 9001}, "monitoring.port", "is also regions[0].nodes[0].metrics_port"),
         ({"port": 0}, "monitoring.port", "is not a port"),
-        ({"retention": "long"}, "monitoring.retention", "is no time such as 15d"),
+        ({"retention": "long"}, "monitoring.retention", "not a duration such as 15d"),
         ({"host": "eu-a"}, "monitoring.host", "needs substrate: hosts"),
         ({"prometheus": True}, "monitoring.prometheus", "is not known here"),
     ],

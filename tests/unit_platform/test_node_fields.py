@@ -78,7 +78,6 @@ def test_a_single_device_adds_nothing_to_the_configuration():
             "monitoring.alertmanagers[0]",
             "password",
         ),
-        (topology(destroy_data=["*"]), "destroy_data[0]", "not a name"),
     ],
 )
 def test_invalid_values_are_refused_with_their_path(config, path, reason):

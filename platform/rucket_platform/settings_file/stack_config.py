@@ -1,47 +1,22 @@
-"""Reads a topology from the `rucket:topology` object of a Pulumi stack file.
+"""Converts the `rucket:topology` object of a Pulumi stack file to a validated topology.
 
-```yaml
-config:
-  rucket:topology:
-    data: keep                    # or delete: what `destroy` does with the data
-    bind: 127.0.0.1
-    substrate: processes          # or containers, then also image: what `make image` has built;
-                                  # or hosts, then also hosts: the machines, by SSH;
-                                  # or kubernetes, then also image, and kubernetes for each region;
-                                  # with hosts, too, a region may have kubernetes in place of nodes
-    replicate: true               # what is written to one region is read in all
-    endpoint: {port: 9008}        # one address that leads to whichever region is well; with hosts,
-                                  # also hosts: the names of those that have it
-    monitoring: {port: 9090}      # Prometheus, and Grafana where it is installed
-    tls: {}                       # from an authority of the deployment's own, or certificate, key
-    settings:                     # sections of rucket.toml, for every region
-      logging: {level: info}
-    regions:
-      - name: eu
-        settings: {server: {workers: 2}}
-        nodes:
-          - {name: eu-1, port: 9000, metrics_port: 9001}
-        buckets:
-          - {name: photos}
-        users:
-          - {name: alice, display_name: Alice}
-```
-
-A key that is not known is an error that names it, never ignored.
+docs/stack-file.md describes the fields. This module applies the defaults that depend on other
+fields, merges settings, and reads the PEM files that `tls` refers to.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TypeVar
+from typing import TYPE_CHECKING
+
+from pydantic import ValidationError
 
 from rucket_platform.errors import TopologyError, UnreadableFile
+from rucket_platform.settings_file import stack_models as declared
 from rucket_platform.settings_file.bucket_settings import read_bucket_settings
+from rucket_platform.settings_file.stack_errors import topology_error
 from rucket_platform.settings_file.text_file import read_text, with_unix_lines
 from rucket_platform.topology import (
-    BUCKET_SETTINGS,
     Bucket,
     Credentials,
     DataRemoval,
@@ -58,17 +33,15 @@ from rucket_platform.topology import (
     validate,
 )
 
-_PROCESSES = "processes"
-_CONTAINERS = "containers"
-_HOSTS = "hosts"
-_KUBERNETES = "kubernetes"
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
 _DEFAULT_IMAGE = "rucket:latest"
 _PEM = "-----BEGIN "
 
 Settings = dict[str, dict[str, SettingValue]]
-_Part = TypeVar("_Part")
 
-# What the topology says in its own words must not be said a second time in `settings`.
+# Settings that other fields of the stack determine.
 _OWNED_SETTINGS: Mapping[tuple[str, str], str] = {
     ("server", "bind"): "the topology's bind and the node's port",
     ("server", "region"): "the region's s3_region",
@@ -85,376 +58,168 @@ _OWNED_SETTINGS: Mapping[tuple[str, str], str] = {
 }
 
 
-@dataclass(slots=True)
-class _Table:
-    """A mapping being read; remembers which keys were asked for."""
-
-    values: Mapping[str, object]
-    path: str
-    known: set[str] = field(default_factory=set)
-
-    def at(self, key: str) -> str:
-        return f"{self.path}.{key}" if self.path else key
-
-    def take(self, key: str) -> object:
-        self.known.add(key)
-        return self.values.get(key)
-
-    def text(self, key: str, default: str | None = None) -> str:
-        value = self.optional_text(key)
-        if value is not None:
-            return value
-        if default is None:
-            raise TopologyError(self.at(key), "is missing")
-        return default
-
-    def optional_text(self, key: str) -> str | None:
-        value = self.take(key)
-        if value is None or isinstance(value, str):
-            return value
-        raise TopologyError(self.at(key), f"must be a text, not {value!r}")
-
-    def integer(self, key: str, default: int | None = None) -> int:
-        value = self.optional_integer(key)
-        if value is not None:
-            return value
-        if default is None:
-            raise TopologyError(self.at(key), "is missing")
-        return default
-
-    def optional_integer(self, key: str) -> int | None:
-        value = self.take(key)
-        if value is None:
-            return None
-        if isinstance(value, int) and not isinstance(value, bool):
-            return value
-        # Pulumi hands back whole numbers of a stack file as floats.
-        if isinstance(value, float) and value.is_integer():
-            return int(value)
-        raise TopologyError(self.at(key), f"must be a whole number, not {value!r}")
-
-    def number(self, key: str, default: float) -> float:
-        value = self.take(key)
-        if value is None:
-            return default
-        if isinstance(value, int | float) and not isinstance(value, bool):
-            return float(value)
-        raise TopologyError(self.at(key), f"must be a number, not {value!r}")
-
-    def flag(self, key: str) -> bool:
-        value = self.take(key)
-        if value is None or isinstance(value, bool):
-            return bool(value)
-        raise TopologyError(self.at(key), f"must be true or false, not {value!r}")
-
-    def tables(self, key: str) -> Iterator[_Table]:
-        value = self.take(key)
-        if value is None:
-            return
-        if not isinstance(value, list):
-            raise TopologyError(self.at(key), "must be a list")
-        for position, item in enumerate(value):
-            yield _table(item, f"{self.at(key)}[{position}]")
-
-    def optional_table(self, key: str) -> _Table | None:
-        value = self.take(key)
-        return None if value is None else _table(value, self.at(key))
-
-    def finish(self) -> None:
-        """Refuse what nobody asked for."""
-        for key in self.values:
-            if key not in self.known:
-                raise TopologyError(
-                    self.at(key), f"is not known here; known are {', '.join(sorted(self.known))}"
-                )
-
-
 def read_topology(config: object) -> Topology:
-    """Read and validate the `rucket:topology` object.
+    """Read and validate a `rucket:topology` object or a `Stack`.
 
     Raises:
-        TopologyError: Naming the first key that is wrong.
+        TopologyError: A field is invalid. The error names the first one.
     """
-    table = _table(config, "")
-    shared = _settings(table.take("settings"), "settings")
-    hosts = _hosts(table)
-    substrate = table.text("substrate", _PROCESSES)
-    endpoint_port, endpoint_hosts = _endpoint(table)
+    try:
+        stack = declared.Stack.model_validate(config)
+    except ValidationError as error:
+        raise topology_error(error) from None
+    shared = _settings(stack.settings, "settings")
+    default_bind = "0.0.0.0" if stack.hosts else "127.0.0.1"
     topology = Topology(
-        bind=table.text("bind", "0.0.0.0" if hosts else "127.0.0.1"),
-        data=_data_removal(table),
-        start_timeout_s=table.number("start_timeout_s", 60.0),
-        image=_image(table),
-        replicate=table.flag("replicate"),
-        endpoint_port=endpoint_port,
-        endpoint_hosts=endpoint_hosts,
-        regions=_parts(table, "regions", lambda part: _region(part, shared, substrate)),
-        hosts=hosts,
-        tls=_tls(table),
-        monitoring=_monitoring(table),
-        destroy_data=_texts(table, "destroy_data"),
+        hosts=_hosts(stack),
+        bind=default_bind if stack.bind is None else stack.bind,
+        data=DataRemoval(stack.data),
+        start_timeout_s=float(stack.start_timeout_s),
+        image=_image(stack),
+        replicate=stack.replicate,
+        endpoint_port=None if stack.endpoint is None else stack.endpoint.port,
+        endpoint_hosts=() if stack.endpoint is None else tuple(stack.endpoint.hosts),
+        regions=tuple(
+            _region(region, f"regions[{position}]", shared, stack.substrate)
+            for position, region in enumerate(stack.regions)
+        ),
+        tls=None if stack.tls is None else _tls(stack.tls),
+        monitoring=None if stack.monitoring is None else _monitoring(stack.monitoring),
     )
-    table.finish()
     validate(topology)
     return topology
 
 
-def _table(value: object, path: str) -> _Table:
-    if not isinstance(value, Mapping):
-        raise TopologyError(path or "rucket:topology", "must be a mapping")
-    return _Table({str(key): item for key, item in value.items()}, path)
-
-
-def _parts(table: _Table, key: str, read: Callable[[_Table], _Part]) -> tuple[_Part, ...]:
-    parts: list[_Part] = []
-    for part in table.tables(key):
-        parts.append(read(part))
-        part.finish()
-    return tuple(parts)
-
-
-def _data_removal(table: _Table) -> DataRemoval:
-    value = table.text("data", DataRemoval.KEEP)
-    try:
-        return DataRemoval(value)
-    except ValueError:
-        raise TopologyError(table.at("data"), f"must be keep or delete, not {value!r}") from None
-
-
-def _image(table: _Table) -> str | None:
-    substrate = table.text("substrate", _PROCESSES)
-    image = table.optional_text("image")
-    if substrate == _HOSTS and any(
-        part.values.get("kubernetes") for part in table.tables("regions")
-    ):
-        substrate = _KUBERNETES
-    if substrate in (_PROCESSES, _HOSTS):
-        if image is not None:
-            raise TopologyError(table.at("image"), f"is for substrate: {_CONTAINERS} only")
-        return None
-    if substrate == _KUBERNETES:
-        if not image:
+def _image(stack: declared.Stack) -> str | None:
+    has_pods = any(region.kubernetes is not None for region in stack.regions)
+    if stack.substrate == "kubernetes" or (stack.substrate == "hosts" and has_pods):
+        if not stack.image:
+            raise TopologyError("image", "is missing; name an image in a registry, with its tag")
+        return stack.image
+    if stack.substrate != "containers":
+        if stack.image is not None:
             raise TopologyError(
-                table.at("image"), "is missing: the one in a registry, with its tag"
+                "image", "is for Kubernetes or substrate: containers only; remove it"
             )
-        return image
-    if substrate != _CONTAINERS:
-        raise TopologyError(
-            table.at("substrate"),
-            f"must be {_PROCESSES}, {_CONTAINERS}, {_HOSTS} or {_KUBERNETES}, not {substrate!r}",
-        )
-    if image == "":
-        raise TopologyError(table.at("image"), "must not be empty")
-    return image or _DEFAULT_IMAGE
-
-
-def _hosts(table: _Table) -> tuple[Host, ...]:
-    hosts = _parts(table, "hosts", _host)
-    wanted = table.text("substrate", _PROCESSES) == _HOSTS
-    if wanted != bool(hosts):
-        raise TopologyError(
-            table.at("hosts"),
-            "declare the machines that nodes run on" if wanted else f"needs substrate: {_HOSTS}",
-        )
-    return hosts
-
-
-def _host(table: _Table) -> Host:
-    name = table.text("name")
-    return Host(
-        name=name,
-        address=table.text("address", name),
-        private_address=table.optional_text("private_address"),
-        user=table.optional_text("user"),
-        port=table.optional_integer("port"),
-        jump_host=table.optional_text("jump_host"),
-        location=table.optional_text("location"),
-        host_key=table.optional_text("host_key"),
-        runtime=table.optional_text("runtime"),
-    )
-
-
-def _endpoint(table: _Table) -> tuple[int | None, tuple[str, ...]]:
-    """Its port, and the hosts that have it."""
-    part = table.optional_table("endpoint")
-    if part is None:
-        return None, ()
-    port, hosts = part.integer("port"), _texts(part, "hosts")
-    part.finish()
-    return port, hosts
-
-
-def _texts(table: _Table, key: str) -> tuple[str, ...]:
-    values = table.take(key) or []
-    if not isinstance(values, list) or not all(isinstance(value, str) for value in values):
-        raise TopologyError(table.at(key), f"must be a list of texts, not {values!r}")
-    return tuple(map(str, values))
-
-
-def _tls(table: _Table) -> Tls | None:
-    part = table.optional_table("tls")
-    if part is None:
         return None
-    tls = Tls(
-        names=_texts(part, "names"),
-        certificate=_pem(part, "certificate"),
-        key=_pem(part, "key"),
-        authority=_pem(part, "authority"),
+    if stack.image == "":
+        raise TopologyError("image", "must not be empty")
+    return stack.image or _DEFAULT_IMAGE
+
+
+def _hosts(stack: declared.Stack) -> tuple[Host, ...]:
+    if stack.substrate == "hosts" and not stack.hosts:
+        raise TopologyError("hosts", "declare the machines that nodes run on")
+    if stack.substrate != "hosts" and stack.hosts:
+        raise TopologyError("hosts", "needs substrate: hosts")
+    return tuple(
+        Host(**dict(host, address=host.name if host.address is None else host.address))
+        for host in stack.hosts
     )
-    part.finish()
-    return tls
 
 
-def _monitoring(table: _Table) -> Monitoring | None:
-    part = table.optional_table("monitoring")
-    if part is None:
-        return None
-    usual = Monitoring()
-    monitoring = Monitoring(
-        port=part.integer("port", usual.port),
-        grafana_port=part.integer("grafana_port", usual.grafana_port),
-        retention=part.text("retention", usual.retention),
-        host=part.optional_text("host"),
-        alertmanagers=_texts(part, "alertmanagers"),
+def _tls(tls: declared.Tls) -> Tls:
+    return Tls(
+        names=tuple(tls.names),
+        certificate=_pem(tls.certificate, "tls.certificate"),
+        key=_pem(tls.key, "tls.key"),
+        authority=_pem(tls.authority, "tls.authority"),
     )
-    part.finish()
-    return monitoring
 
 
-def _pem(table: _Table, key: str) -> str | None:
-    """The text itself, which may have been kept as a secret, or that of the file it names."""
-    text = table.optional_text(key)
+def _pem(text: str | None, path: str) -> str | None:
+    """Return `text` if it is PEM, or else the content of the file that it names."""
     if text is None:
         return None
+    text = text.removeprefix("\ufeff")  # piped from a file with a byte order mark
     if text.lstrip().startswith(_PEM):
         return with_unix_lines(text)
+    if "\n" in text or "\0" in text:
+        # This may be a damaged private key, so the message must not repeat it as a file name.
+        raise TopologyError(
+            path, f"is neither a file name nor UTF-8 text that starts with {_PEM.strip()}"
+        )
     try:
         content = read_text(Path(text).expanduser())
     except UnreadableFile as error:
-        raise TopologyError(table.at(key), str(error)) from None
+        raise TopologyError(path, str(error)) from None
     if _PEM not in content:
-        raise TopologyError(table.at(key), f"{text} is not a PEM file")
+        raise TopologyError(path, f"{text} is not a PEM file")
     return content
 
 
-def _region(table: _Table, shared: Settings, substrate: str) -> Region:
-    name = table.text("name")
-    pods = _pods(table, substrate)
+def _monitoring(monitoring: declared.Monitoring) -> Monitoring:
+    return Monitoring(**dict(monitoring, alertmanagers=tuple(monitoring.alertmanagers)))
+
+
+def _region(region: declared.Region, path: str, shared: Settings, substrate: str) -> Region:
+    own = _settings(region.settings, f"{path}.settings")
     return Region(
-        name=name,
-        s3_region=table.text("s3_region", name),
-        nodes=_parts(table, "nodes", _node),
-        settings=_merged(shared, _settings(table.take("settings"), table.at("settings"))),
-        credentials=_credentials(table),
-        buckets=_parts(table, "buckets", _bucket),
-        users=_parts(table, "users", _user),
-        kubernetes=pods,
+        name=region.name,
+        s3_region=region.name if region.s3_region is None else region.s3_region,
+        kubernetes=_pods(region, path, substrate),
+        nodes=tuple(
+            _node(node, f"{path}.nodes[{position}]") for position, node in enumerate(region.nodes)
+        ),
+        settings={
+            section: {**shared.get(section, {}), **own.get(section, {})}
+            for section in sorted({*shared, *own})
+        },
+        credentials=None if region.credentials is None else Credentials(**dict(region.credentials)),
+        buckets=tuple(
+            _bucket(bucket, f"{path}.buckets[{position}]")
+            for position, bucket in enumerate(region.buckets)
+        ),
+        users=tuple(User(**dict(user)) for user in region.users),
     )
 
 
-def _pods(table: _Table, substrate: str) -> Pods | None:
-    part = table.optional_table("kubernetes")
-    if part is None and substrate != _KUBERNETES:
+def _pods(region: declared.Region, path: str, substrate: str) -> Pods | None:
+    pods = region.kubernetes
+    if pods is None and substrate != "kubernetes":
         return None
-    if part is not None and substrate not in (_KUBERNETES, _HOSTS):
-        raise TopologyError(part.path, f"needs substrate: {_KUBERNETES} or {_HOSTS}")
-    if table.values.get("nodes"):
-        raise TopologyError(table.at("nodes"), "in Kubernetes, kubernetes.replicas says how many")
-    if part is None:
-        raise TopologyError(table.at("kubernetes"), "is missing: in which namespace is it?")
-    values = part.optional_table("values")
-    pods = Pods(
-        namespace=part.text("namespace"),
-        context=part.optional_text("context"),
-        replicas=part.integer("replicas", 3),
-        region_address=part.optional_text("region_address"),
-        endpoint=part.optional_text("endpoint"),
-        values={} if values is None else values.values,
-    )
-    part.finish()
-    return pods
+    if substrate not in ("kubernetes", "hosts"):
+        raise TopologyError(f"{path}.kubernetes", "needs substrate: kubernetes or hosts")
+    if region.nodes:
+        raise TopologyError(
+            f"{path}.nodes", "is not used in Kubernetes; set kubernetes.replicas instead"
+        )
+    if pods is None:
+        raise TopologyError(f"{path}.kubernetes", "is missing; specify which namespace to use")
+    return Pods(**dict(pods))
 
 
-def _node(table: _Table) -> Node:
-    # Nodes of one machine share its ports; a host has but one node.
-    host = table.optional_text("host")
-    devices = _parts(table, "devices", _device)
+def _node(node: declared.Node, path: str) -> Node:
+    def port(given: int | None, key: str, default_on_host: int) -> int:
+        # Nodes on the deploying machine share its ports, so they have no defaults.
+        if given is None and not node.host:
+            raise TopologyError(f"{path}.{key}", "is missing")
+        return default_on_host if given is None else given
+
     return Node(
-        name=table.text("name"),
-        port=table.integer("port", 9000 if host else None),
-        metrics_port=table.integer("metrics_port", 9001 if host else None),
-        devices=devices if "devices" in table.values else (Device(),),
-        cluster_port=table.optional_integer("cluster_port"),
-        geo_port=table.optional_integer("geo_port"),
-        host=host,
-        settings=_settings(table.take("settings"), table.at("settings")),
+        name=node.name,
+        port=port(node.port, "port", 9000),
+        metrics_port=port(node.metrics_port, "metrics_port", 9001),
+        devices=tuple(map(_device, node.devices)),
+        cluster_port=node.cluster_port,
+        geo_port=node.geo_port,
+        host=node.host,
+        settings=_settings(node.settings, f"{path}.settings"),
     )
 
 
-def _device(table: _Table) -> Device:
-    return Device(
-        path=table.text("path"),
-        weight=None if table.take("weight") is None else table.number("weight", 1),
-        storage_classes=_texts(table, "storage_classes"),
-        draining=table.flag("draining"),
-        allow_root_disk=table.flag("allow_root_disk"),
-    )
+def _device(device: declared.Device) -> Device:
+    return Device(**dict(device, storage_classes=tuple(device.storage_classes)))
 
 
-def _credentials(table: _Table) -> Credentials | None:
-    part = table.optional_table("credentials")
-    if part is None:
-        return None
-    credentials = Credentials(part.text("access_key_id"), part.text("secret_access_key"))
-    part.finish()
-    return credentials
+def _bucket(bucket: declared.Bucket, path: str) -> Bucket:
+    settings = read_bucket_settings(dict(bucket), path, bucket.name)
+    return Bucket(bucket.name, bucket.force_destroy, settings)
 
 
-def _bucket(table: _Table) -> Bucket:
-    name = table.text("name")
-    settings = {key: table.take(key) for key in BUCKET_SETTINGS}
-    return Bucket(
-        name, table.flag("force_destroy"), read_bucket_settings(settings, table.path, name)
-    )
-
-
-def _user(table: _Table) -> User:
-    return User(
-        name=table.text("name"),
-        display_name=table.optional_text("display_name"),
-        email=table.optional_text("email"),
-        access_keys=table.integer("access_keys", 1),
-    )
-
-
-def _settings(value: object, path: str) -> Settings:
-    if value is None:
-        return {}
-    sections: Settings = {}
-    for section, entries in _table(value, path).values.items():
-        section_path = f"{path}.{section}"
-        table = _table(entries, section_path)
-        sections[section] = {
-            key: _setting(section, key, entry, table.at(key)) for key, entry in table.values.items()
-        }
-    return sections
-
-
-def _setting(section: str, key: str, value: object, path: str) -> SettingValue:
-    owner = _OWNED_SETTINGS.get((section, key))
-    if owner is not None:
-        raise TopologyError(path, f"is set by {owner}")
-    if isinstance(value, float) and value.is_integer():
-        return int(value)
-    if isinstance(value, str | bool | int | float):
-        return value
-    if isinstance(value, list) and all(isinstance(item, str) for item in value):
-        return [str(item) for item in value]
-    raise TopologyError(path, f"must be a text, a number, true or false, or texts, not {value!r}")
-
-
-def _merged(shared: Settings, own: Settings) -> Settings:
-    return {
-        section: {**shared.get(section, {}), **own.get(section, {})}
-        for section in sorted({*shared, *own})
-    }
+def _settings(sections: Mapping[str, Mapping[str, SettingValue]], path: str) -> Settings:
+    for section, values in sections.items():
+        for key in values:
+            if owner := _OWNED_SETTINGS.get((section, key)):
+                raise TopologyError(f"{path}.{section}.{key}", f"is set by {owner}")
+    return {section: dict(values) for section, values in sections.items()}

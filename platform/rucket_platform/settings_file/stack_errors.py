@@ -1,0 +1,77 @@
+"""Turns pydantic's validation errors into messages in the terms of a stack file."""
+
+from __future__ import annotations
+
+import difflib
+import re
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
+from rucket_platform.errors import TopologyError
+from rucket_platform.settings_file.stack_fields import sections
+from rucket_platform.topology import SECRET_SETTINGS
+
+if TYPE_CHECKING:
+    from pydantic import ValidationError
+    from pydantic_core import ErrorDetails
+
+_SECRET_KEYS = {*SECRET_SETTINGS, "credentials", "key", "tls"}
+_EXPECTED = {
+    "string_type": "a text string",
+    "int_type": "a whole number",
+    "float_type": "a number",
+    "bool_type": "true or false",
+    "setting_type": "a text string, a number, true, false or a list of strings",
+    **dict.fromkeys(("model_type", "dict_type", "mapping_type"), "a mapping"),
+    **dict.fromkeys(("is_instance_of", "sequence_str", "list_type"), "a list"),
+}
+
+
+def topology_error(error: ValidationError) -> TopologyError:
+    """Describe the first problem. Unknown keys go first: a misspelled key is also missing."""
+    problem = min(error.errors(), key=lambda one: one["type"] != "extra_forbidden")
+    path = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in problem["loc"])
+    return TopologyError(path.removeprefix(".") or "rucket:topology", _reason(problem))
+
+
+def _reason(problem: ErrorDetails) -> str:
+    kind, value = problem["type"], problem["input"]
+    if kind == "missing":
+        return "is missing"
+    if kind == "extra_forbidden":
+        return _unknown_key(problem["loc"])
+    if kind == "literal_error":
+        expected = str(problem["ctx"]["expected"]).replace("'", "")
+        expected = f"one of {expected}" if "," in expected else expected
+    elif kind in _EXPECTED:
+        expected = _EXPECTED[kind]
+    else:
+        return problem["msg"]
+    reason = f"must be {expected}, not {_shown(value, problem['loc'])}"
+    if kind == "string_type" and isinstance(value, int | float):
+        return f"{reason}; put the value in quotes"
+    if kind == "setting_type" and isinstance(value, Mapping):
+        section = ".".join(map(str, problem["loc"][-2:]))
+        return f'{reason}; write a nested section as one key of settings, "{section}"'
+    return reason
+
+
+def _unknown_key(location: tuple[int | str, ...]) -> str:
+    parent = "".join("[]" if isinstance(part, int) else f".{part}" for part in location[:-1])
+    known = sorted(dict(sections())[parent.removeprefix(".")].model_fields)
+    similar = difflib.get_close_matches(re.sub(r"\W", "_", str(location[-1])), known, n=1)
+    hint = f" (did you mean {similar[0]}?)" if similar else ""
+    return f"is not known here{hint}; the known keys are {', '.join(known)}"
+
+
+def _shown(value: object, location: tuple[int | str, ...]) -> str:
+    """Return the value for a message, or only its type if it may be or contain a secret."""
+    if isinstance(value, Mapping):
+        return "a mapping"
+    if isinstance(value, list | tuple):
+        return "a list" if location[-3:-2] != ("settings",) else "a list with other values"
+    if value is None:
+        return "null"
+    if not _SECRET_KEYS.isdisjoint(location) and not isinstance(value, bool):
+        return "a string" if isinstance(value, str) else "a number"
+    return repr(value)

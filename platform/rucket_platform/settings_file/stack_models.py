@@ -1,0 +1,284 @@
+"""The fields of a stack: the `rucket:topology` object, and the arguments of `deploy`.
+
+These models check keys and types. `stack_config` converts them to a `Topology`, whose validation
+checks values and the rules between fields. The docstrings are published in the JSON Schema and on
+the reference page: run `python -m tests.stack_file_page` after you change this file.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import Annotated, Any, ClassVar, Literal
+
+from pydantic import BaseModel, ConfigDict, Field, WithJsonSchema, model_validator
+
+from rucket_platform.settings_file.stack_values import (
+    Document,
+    Flag,
+    Integer,
+    Number,
+    Secret,
+    Settings,
+    Text,
+    Texts,
+    one_of,
+)
+
+_StorageClass = Literal[
+    "STANDARD",
+    "REDUCED_REDUNDANCY",
+    "STANDARD_IA",
+    "ONEZONE_IA",
+    "INTELLIGENT_TIERING",
+    "GLACIER_IR",
+    "GLACIER",
+    "DEEP_ARCHIVE",
+]
+
+
+class Section(BaseModel):
+    """A mapping in a stack file. Unknown keys are errors, and a null value means the default."""
+
+    model_config = ConfigDict(
+        extra="forbid", frozen=True, hide_input_in_errors=True, use_attribute_docstrings=True
+    )
+
+    never_null: ClassVar[tuple[str, ...]] = ()
+
+    @model_validator(mode="before")
+    @classmethod
+    def _drop_nulls(cls, value: Any) -> Any:
+        if not isinstance(value, Mapping):
+            return value
+        return {
+            str(key): item
+            for key, item in value.items()
+            if item is not None or key not in cls.model_fields or key in cls.never_null
+        }
+
+
+class Device(Section):
+    """A directory in which a node stores data, usually on a disk of its own."""
+
+    path: Text
+    """The directory. A relative path starts from the node's own directory, which is
+    `/var/lib/rucket` on a host."""
+    weight: Number | None = None
+    """The device's share of new blobs relative to the node's other devices. The default is 1, and
+    0 means no new blobs. Hosts only."""
+    storage_classes: Sequence[_StorageClass] = ()
+    """The storage classes to store here. By default, all that no other device lists. Hosts only."""
+    draining: Flag = False
+    """Move this device's blobs to the node's other devices. Hosts only."""
+    allow_root_disk: Flag = False
+    """Allow the directory to be on the root file system, where it would otherwise be taken for a
+    disk that is not mounted. Hosts only."""
+
+
+class Node(Section):
+    """One Rucket server."""
+
+    # Commenting out the only device must not move the node's data to the default directory.
+    never_null = ("devices",)
+
+    name: Text
+    """The node's name, unique in its region."""
+    host: Text | None = None
+    """The name of the host that runs the node. Required with `substrate: hosts`."""
+    port: Integer | None = None
+    """The port of the S3 and admin APIs. The default on a host is 9000. Required elsewhere."""
+    metrics_port: Integer | None = None
+    """The port of `/metrics`. The default on a host is 9001. Required elsewhere."""
+    cluster_port: Integer | None = None
+    """The first of two consecutive ports for traffic between the nodes of a cluster. By default,
+    the port after `port` and `metrics_port`."""
+    geo_port: Integer | None = None
+    """The port for replication between regions. By default, the port after all the others."""
+    devices: Sequence[Device] = Field(default_factory=lambda: (Device(path="data"),))
+    """Where the node stores data. The first device is the data directory, which also holds the
+    metadata. Only a node on a host can have several. The default is one device, `data`."""
+    settings: Settings = Field(default_factory=dict, repr=False)
+    """Sections of `rucket.toml` for this node. They override the region's settings key by key."""
+
+
+class Host(Section):
+    """A machine that is reached over SSH and runs at most one node."""
+
+    name: Text
+    """The name by which nodes refer to the host."""
+    address: Text | None = None
+    """The IP address or DNS name for clients, other regions and SSH. The default is `name`."""
+    private_address: Text | None = None
+    """The address for the other nodes of the region and for metrics. The default is `address`."""
+    user: Text | None = None
+    """The SSH user. By default, your OpenSSH configuration decides."""
+    port: Integer | None = None
+    """The SSH port. By default, your OpenSSH configuration decides."""
+    jump_host: Text | None = None
+    """A bastion host, in the form that `ssh -J` accepts."""
+    location: Text | None = None
+    """The host's failure domains, such as `zone=a,rack=7`."""
+    host_key: Text | None = None
+    """The host's public SSH key, such as `ssh-ed25519 AAAA…`. By default, `known_hosts` is used."""
+    runtime: Annotated[Text, one_of("python", "podman", "docker")] | None = None
+    """What provides Python for the server. By default, the first of these that the host has."""
+
+
+class Credentials(Section):
+    """The root credentials of a region."""
+
+    access_key_id: Secret
+    """The root user's access key ID."""
+    secret_access_key: Secret = Field(repr=False)
+    """The root user's secret access key."""
+
+
+class Bucket(Section):
+    """A bucket. A setting that was never declared is left as it is on the server."""
+
+    name: Text
+    """The bucket's name."""
+    force_destroy: Flag = False
+    """Allow the bucket to be deleted while it contains objects."""
+    public_access_block: Document | None = None
+    """The `PublicAccessBlockConfiguration` document of the S3 API."""
+    ownership: Literal["BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"] | None = None
+    """The object ownership setting."""
+    acl: (
+        Annotated[Any, WithJsonSchema({"anyOf": [{"type": "string"}, {"type": "object"}]})] | None
+    ) = None
+    """A canned ACL such as `private`, or the `AccessControlPolicy` document of the S3 API."""
+    policy: Document | None = None
+    """The bucket policy. `CanonicalUser: user/NAME` refers to a user of the region."""
+    versioning: Literal["Enabled", "Suspended"] | None = None
+    """The versioning state."""
+    object_lock: Document | None = None
+    """The `ObjectLockConfiguration` document of the S3 API."""
+    encryption: Document | None = None
+    """The `ServerSideEncryptionConfiguration` document of the S3 API."""
+    lifecycle: Document | None = None
+    """The `LifecycleConfiguration` document of the S3 API."""
+    cors: Document | None = None
+    """The `CORSConfiguration` document of the S3 API."""
+    website: Document | None = None
+    """The `WebsiteConfiguration` document of the S3 API."""
+    tags: Document | None = None
+    """The bucket's tags, as a mapping from key to string."""
+
+
+class User(Section):
+    """A user with access keys."""
+
+    name: Text
+    """The user's name."""
+    display_name: Text | None = None
+    """The name that listings and ACLs show."""
+    email: Text | None = None
+    """The email address by which ACLs can refer to the user."""
+    access_keys: Integer = 1
+    """The number of access keys to create."""
+
+
+class Kubernetes(Section):
+    """The Helm release that runs a region in Kubernetes."""
+
+    namespace: Text
+    """The namespace. It is created if it does not exist."""
+    context: Text | None = None
+    """The kubeconfig context. The default is the current context."""
+    replicas: Integer = 3
+    """The number of pods: 1, or 3 and more."""
+    region_address: Text | None = None
+    """The IP address at which other regions reach this region. Required with `replicate`."""
+    endpoint: Text | None = None
+    """The region's URL from outside Kubernetes. Required to declare buckets or users."""
+    values: Document = Field(default_factory=dict, repr=False)
+    """Additional values for the Helm chart."""
+
+
+class Region(Section):
+    """A single server or a cluster, with its buckets and users."""
+
+    name: Text
+    """The region's name in this stack."""
+    s3_region: Text | None = None
+    """The region name that clients sign requests for. The default is `name`."""
+    nodes: Sequence[Node] = ()
+    """One node, or three and more. A region in Kubernetes has `kubernetes` instead."""
+    kubernetes: Kubernetes | None = None
+    """Run the region in Kubernetes. Requires `substrate: kubernetes` or `substrate: hosts`."""
+    settings: Settings = Field(default_factory=dict, repr=False)
+    """Sections of `rucket.toml` for this region. They override the stack's settings key by key."""
+    credentials: Credentials | None = None
+    """The root credentials. By default, they are generated."""
+    buckets: Sequence[Bucket] = ()
+    """The buckets to create."""
+    users: Sequence[User] = ()
+    """The users to create."""
+
+
+class Endpoint(Section):
+    """A load balancer that routes clients to a healthy region."""
+
+    port: Integer
+    """The port that the load balancer listens on."""
+    hosts: Texts = ()
+    """The hosts that run the load balancer. Required with `substrate: hosts`."""
+
+
+class Tls(Section):
+    """TLS for clients. Without `certificate`, the stack's own CA issues the certificates."""
+
+    names: Texts = ()
+    """Additional DNS names and IP addresses for the certificates that the stack's CA issues."""
+    certificate: Secret | None = None
+    """Your certificate and its chain for all nodes, as PEM text or the path of a PEM file."""
+    key: Secret | None = Field(default=None, repr=False)
+    """The private key of `certificate`, as PEM text or the path of a PEM file."""
+    authority: Secret | None = None
+    """The CA certificate that verifies `certificate`, as PEM text or the path of a PEM file. By
+    default, the system's CAs are used."""
+
+
+class Monitoring(Section):
+    """Prometheus, and Grafana if it is installed. In Kubernetes, leave this mapping empty."""
+
+    port: Integer = 9090
+    """The port of Prometheus."""
+    grafana_port: Integer = 3000
+    """The port of Grafana."""
+    retention: Text = "15d"
+    """How long Prometheus keeps metrics."""
+    host: Text | None = None
+    """The host that runs Prometheus and Grafana. The default is the machine that deploys."""
+    alertmanagers: Texts = ()
+    """The URLs of the Alertmanagers that receive the alerts."""
+
+
+class Stack(Section):
+    """A deployment of one or more regions."""
+
+    regions: Sequence[Region] = ()
+    """The regions. At least one is required."""
+    substrate: Literal["processes", "containers", "hosts", "kubernetes"] = "processes"
+    """Where the nodes run. Processes and containers run on the machine that deploys."""
+    hosts: Sequence[Host] = ()
+    """The machines to deploy to. Required with `substrate: hosts`."""
+    image: Text | None = None
+    """The container image. The default for containers is `rucket:latest`. Required for
+    Kubernetes."""
+    bind: Text | None = None
+    """The IP address that nodes listen on. The default is `0.0.0.0` on hosts and `127.0.0.1`
+    elsewhere."""
+    replicate: Flag = False
+    """Replicate buckets, objects and users between all regions."""
+    data: Literal["keep", "delete"] = "keep"
+    """What happens to a node's data when the node is destroyed."""
+    start_timeout_s: Number = 60
+    """How many seconds a node may take to become ready."""
+    settings: Settings = Field(default_factory=dict, repr=False)
+    """Sections of `rucket.toml` for every region."""
+    endpoint: Endpoint | None = None
+    """Run a load balancer in front of the regions."""
+    tls: Tls | None = None
+    """Serve HTTPS. `{}` is enough. By default, nodes serve plain HTTP."""
+    monitoring: Monitoring | None = None
+    """Collect metrics and evaluate the alert rules. `{}` is enough."""

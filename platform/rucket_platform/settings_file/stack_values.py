@@ -1,0 +1,73 @@
+"""The value types of a stack file.
+
+No type converts a string to a number or the reverse. Whole floats count as integers, because
+Pulumi passes every number of a stack file as a float.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import Annotated, Any, TypeAlias
+
+from pydantic import BeforeValidator, PlainValidator, Strict, WithJsonSchema
+from pydantic_core import PydanticCustomError
+
+ENCRYPTED = {
+    "type": "object",
+    "description": "A value that `pulumi config set --secret` has encrypted.",
+    "properties": {"secure": {"type": "string"}},
+    "required": ["secure"],
+    "additionalProperties": False,
+}
+"""The JSON Schema of a secret in the file. The program receives the decrypted string."""
+
+_STRING = {"type": "string"}
+
+
+def one_of(*words: str) -> WithJsonSchema:
+    """Offer `words` in editors, for a string that the topology's validation checks."""
+    return WithJsonSchema({"type": "string", "enum": list(words)})
+
+
+def _whole(value: object) -> object:
+    return int(value) if isinstance(value, float) and value.is_integer() else value
+
+
+def _string_keys(value: object) -> object:
+    return {str(key): item for key, item in value.items()} if isinstance(value, Mapping) else value
+
+
+def _setting(value: object) -> object:
+    if isinstance(value, str | bool | int | float):
+        return _whole(value)
+    if isinstance(value, list | tuple) and all(isinstance(item, str) for item in value):
+        return list(value)
+    raise PydanticCustomError(
+        "setting_type", "Input should be a string, a number, a Boolean or a list of strings"
+    )
+
+
+Text: TypeAlias = Annotated[str, Strict()]
+Flag: TypeAlias = Annotated[bool, Strict()]
+Number: TypeAlias = Annotated[float, Strict()]
+Integer: TypeAlias = Annotated[int, Strict(), BeforeValidator(_whole)]
+Secret: TypeAlias = Annotated[Text, WithJsonSchema({"anyOf": [_STRING, ENCRYPTED]})]
+# Released stack files may have any empty value, such as "" or {}, in place of an empty list.
+Texts: TypeAlias = Annotated[Sequence[Text], BeforeValidator(lambda value: value or ())]
+Document: TypeAlias = Annotated[Mapping[str, Any], BeforeValidator(_string_keys)]
+
+_Setting: TypeAlias = Annotated[
+    str | int | float | bool | list[str],
+    PlainValidator(_setting),
+    WithJsonSchema(
+        {
+            "anyOf": [
+                {"type": ["string", "number", "boolean"]},
+                {"type": "array", "items": {"anyOf": [_STRING, ENCRYPTED]}},
+                ENCRYPTED,
+            ]
+        }
+    ),
+]
+Settings: TypeAlias = Annotated[
+    Mapping[str, Annotated[Mapping[str, _Setting], BeforeValidator(_string_keys)]],
+    BeforeValidator(_string_keys),
+]

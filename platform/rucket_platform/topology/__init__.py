@@ -1,0 +1,57 @@
+"""The topology of a deployment: immutable values, and the rules that they must satisfy.
+
+This package uses no files, processes or Pulumi. `settings_file` reads a topology from a stack file
+and writes each node's `rucket.toml` from it.
+"""
+
+from rucket_platform.topology.host_checks import check_host
+from rucket_platform.topology.model import (
+    BUCKET_SETTINGS,
+    DATA_DIRECTORY,
+    DEFAULT_ACCESS_KEY_ID,
+    DEFAULT_SECRET_ACCESS_KEY,
+    MEMBER_COUNT_MIN,
+    SECRET_SETTINGS,
+    Bucket,
+    CanonicalIdOf,
+    Credentials,
+    DataRemoval,
+    Device,
+    Host,
+    Monitoring,
+    Node,
+    Pods,
+    Region,
+    SettingValue,
+    Tls,
+    Topology,
+    User,
+    is_loopback,
+)
+from rucket_platform.topology.validation import validate
+
+__all__ = [
+    "BUCKET_SETTINGS",
+    "DATA_DIRECTORY",
+    "DEFAULT_ACCESS_KEY_ID",
+    "DEFAULT_SECRET_ACCESS_KEY",
+    "MEMBER_COUNT_MIN",
+    "SECRET_SETTINGS",
+    "Bucket",
+    "CanonicalIdOf",
+    "Credentials",
+    "DataRemoval",
+    "Device",
+    "Host",
+    "Monitoring",
+    "Node",
+    "Pods",
+    "Region",
+    "SettingValue",
+    "Tls",
+    "Topology",
+    "User",
+    "check_host",
+    "is_loopback",
+    "validate",
+]

@@ -1,0 +1,307 @@
+"""The values that describe a deployment: its regions, nodes, hosts and ports."""
+
+from __future__ import annotations
+
+import ipaddress
+import posixpath
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+SettingValue: TypeAlias = str | int | float | bool | list[str] | list[dict[str, Any]]
+"""A value in the server's `rucket.toml`."""
+
+DEFAULT_ACCESS_KEY_ID = "rucket"
+DEFAULT_SECRET_ACCESS_KEY = "rucket123"
+
+MEMBER_COUNT_MIN = 3
+"""The smallest cluster that survives the loss of a node."""
+
+DATA_DIRECTORY = "/var/lib/rucket"
+"""The directory on a host that relative device paths start from."""
+
+SECRET_SETTINGS = (
+    *("master_key", "previous_keys", "kms_keys", "token", "sealing_key", "secret", "secret_key"),
+    "peer_keys",
+    "headers",  # tracing headers carry credentials
+    "url",  # the URL in `events` may contain a token
+)
+"""The keys of `rucket.toml` that hold secrets, in any section."""
+
+BUCKET_SETTINGS = (
+    *("public_access_block", "ownership", "acl", "policy", "versioning", "object_lock"),
+    *("encryption", "lifecycle", "cors", "website", "tags"),
+)
+"""The settings of a bucket, in an order in which S3 accepts changes."""
+
+
+class DataRemoval(StrEnum):
+    """What happens to a node's data when the node is destroyed."""
+
+    KEEP = "keep"
+    DELETE = "delete"
+
+
+@dataclass(frozen=True, slots=True)
+class Device:
+    """A directory in which a node stores data. See `stack_models.Device` for the fields.
+
+    Attributes:
+        weight: None for the server's default.
+    """
+
+    path: str = "data"
+    weight: float | None = None
+    storage_classes: tuple[str, ...] = ()
+    draining: bool = False
+    allow_root_disk: bool = False
+
+    @property
+    def path_on_host(self) -> str:
+        """The absolute path of the directory on a host."""
+        return posixpath.join(DATA_DIRECTORY, self.path)
+
+
+@dataclass(frozen=True, slots=True)
+class Host:
+    """A machine that is reached over SSH. See `stack_models.Host` for the fields."""
+
+    name: str
+    address: str
+    private_address: str | None = None
+    user: str | None = None
+    port: int | None = None
+    jump_host: str | None = None
+    location: str | None = None
+    host_key: str | None = None
+    runtime: str | None = None
+
+    @property
+    def address_of_region(self) -> str:
+        """The address at which the other nodes of its region reach the host."""
+        return self.private_address or self.address
+
+
+@dataclass(frozen=True, slots=True)
+class Node:
+    """One node of a region. See `stack_models.Node` for the fields.
+
+    Attributes:
+        host: The name of its host, or None for the machine that deploys.
+        settings: Only the node's own settings. `Region.settings_of` returns all that apply.
+    """
+
+    name: str
+    port: int
+    metrics_port: int
+    devices: tuple[Device, ...] = (Device(),)
+    cluster_port: int | None = None
+    geo_port: int | None = None
+    host: str | None = None
+    settings: Mapping[str, Mapping[str, SettingValue]] = field(default_factory=dict, hash=False)
+
+    @property
+    def port_for_regions(self) -> int:
+        """The port for replication between regions.
+
+        The default skips the cluster ports, so it stays the same when a single server grows into a
+        cluster.
+        """
+        if self.geo_port is not None:
+            return self.geo_port
+        return max(self.port, self.metrics_port, *self.cluster_ports) + 1
+
+    @property
+    def cluster_ports(self) -> tuple[int, int]:
+        """The two ports for traffic between the nodes of a cluster."""
+        first = self.cluster_port
+        if first is None:
+            first = max(self.port, self.metrics_port) + 1
+        return first, first + 1
+
+
+@dataclass(frozen=True, slots=True)
+class Credentials:
+    """A region's root credentials, when they are given instead of generated."""
+
+    access_key_id: str
+    secret_access_key: str = field(repr=False)
+
+    @property
+    def are_default(self) -> bool:
+        """Whether either value is the documented default."""
+        return (
+            self.access_key_id == DEFAULT_ACCESS_KEY_ID
+            or self.secret_access_key == DEFAULT_SECRET_ACCESS_KEY
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class CanonicalIdOf:
+    """A placeholder in a policy or ACL for the canonical ID of one of the region's users."""
+
+    user: str
+
+
+@dataclass(frozen=True, slots=True)
+class Bucket:
+    """A declared bucket.
+
+    Attributes:
+        force_destroy: Whether the bucket may be deleted while it contains objects.
+        settings: The declared `BUCKET_SETTINGS`. The other settings are not managed.
+    """
+
+    name: str
+    force_destroy: bool = False
+    settings: Mapping[str, Any] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class User:
+    """A declared user. See `stack_models.User` for the fields."""
+
+    name: str
+    display_name: str | None = None
+    email: str | None = None
+    access_keys: int = 1
+
+
+@dataclass(frozen=True, slots=True)
+class Pods:
+    """The Helm release of a region. See `stack_models.Kubernetes` for the fields."""
+
+    namespace: str
+    context: str | None = None
+    replicas: int = MEMBER_COUNT_MIN
+    region_address: str | None = None
+    endpoint: str | None = None
+    values: Mapping[str, Any] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class Region:
+    """One region. See `stack_models.Region` for the fields.
+
+    Attributes:
+        settings: Sections of `rucket.toml`, including the stack's settings.
+    """
+
+    name: str
+    s3_region: str
+    nodes: tuple[Node, ...]
+    settings: Mapping[str, Mapping[str, SettingValue]] = field(default_factory=dict)
+    credentials: Credentials | None = None
+    buckets: tuple[Bucket, ...] = ()
+    users: tuple[User, ...] = ()
+    kubernetes: Pods | None = None
+
+    @property
+    def has_members(self) -> bool:
+        """Whether the declared nodes form a cluster."""
+        return len(self.nodes) > 1
+
+    def settings_of(self, node: Node) -> dict[str, dict[str, SettingValue]]:
+        """Return the region's settings, overridden key by key with the node's own."""
+        return {
+            section: {**self.settings.get(section, {}), **node.settings.get(section, {})}
+            for section in sorted({*self.settings, *node.settings})
+        }
+
+
+@dataclass(frozen=True, slots=True)
+class Tls:
+    """TLS for clients. See `stack_models.Tls` for the fields.
+
+    Certificates and keys are PEM text here, never file names.
+    """
+
+    names: tuple[str, ...] = ()
+    certificate: str | None = None
+    key: str | None = field(default=None, repr=False)
+    authority: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Monitoring:
+    """The monitoring servers. See `stack_models.Monitoring` for the fields."""
+
+    port: int = 9090
+    grafana_port: int = 3000
+    retention: str = "15d"
+    host: str | None = None
+    alertmanagers: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Topology:
+    """A whole deployment. See `stack_models.Stack` for the fields.
+
+    The substrate is implied: nodes run on `hosts` if there are any, in Kubernetes if their region
+    says so, otherwise in containers if there is an `image`, and otherwise as processes.
+
+    Attributes:
+        endpoint_port: The port of the load balancer, or None if there is no load balancer.
+        endpoint_hosts: The hosts that run the load balancer. Empty for the machine that deploys.
+    """
+
+    regions: tuple[Region, ...]
+    bind: str = "127.0.0.1"
+    data: DataRemoval = DataRemoval.KEEP
+    start_timeout_s: float = 60.0
+    image: str | None = None
+    replicate: bool = False
+    endpoint_port: int | None = None
+    endpoint_hosts: tuple[str, ...] = ()
+    hosts: tuple[Host, ...] = ()
+    tls: Tls | None = None
+    monitoring: Monitoring | None = None
+
+    @property
+    def has_pods(self) -> bool:
+        """Whether there are regions in Kubernetes."""
+        return any(region.kubernetes is not None for region in self.regions)
+
+    def names_of(self, node: Node) -> list[str]:
+        """Return the addresses for the node's certificate, its public address first."""
+        if not self.hosts:
+            return [self.bind]
+        host = self.host_of(node)
+        return list(dict.fromkeys((host.address, host.address_of_region)))
+
+    def host_of(self, node: Node) -> Host:
+        """The host that `node` runs on."""
+        return next(host for host in self.hosts if host.name == node.host)
+
+    def host_named(self, name: str) -> Host:
+        """Return the host with this name."""
+        return next(host for host in self.hosts if host.name == name)
+
+    def regions_from(self, host: str) -> list[Region]:
+        """Return all regions, starting with the region that has a node on `host`."""
+        return sorted(
+            self.regions, key=lambda region: host not in {node.host for node in region.nodes}
+        )
+
+    def is_declared_elsewhere(self, declared: Bucket | User, region: Region) -> bool:
+        """Whether a region that replicates with `region` declares the same bucket or user."""
+        return self.replicate and any(
+            type(one) is type(declared) and one.name == declared.name
+            for other in self.regions
+            if other != region
+            for one in (*other.buckets, *other.users)
+        )
+
+    @property
+    def given_credentials(self) -> Credentials | None:
+        """The credentials of the first region that declares any."""
+        given = (region.credentials for region in self.regions if region.credentials is not None)
+        return next(given, None)
+
+
+def is_loopback(address: str) -> bool:
+    """Return whether only this machine can reach `address`."""
+    return address == "localhost" or ipaddress.ip_address(address).is_loopback

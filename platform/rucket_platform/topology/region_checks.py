@@ -1,0 +1,151 @@
+"""Checks of one region: its nodes, devices, credentials, buckets and users."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from pathlib import PurePosixPath
+from typing import TYPE_CHECKING
+
+from rucket_platform.errors import TopologyError
+from rucket_platform.topology.model import (
+    MEMBER_COUNT_MIN,
+    CanonicalIdOf,
+    Device,
+)
+from rucket_platform.topology.setting_checks import check_settings
+from rucket_platform.topology.value_checks import (
+    PORT_MAX,
+    check_name,
+    check_path,
+    check_port,
+    check_unique,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rucket_platform.topology.model import Credentials, Node, Region
+
+_WEIGHT_MAX = 1_000_000
+_BUCKET_NAME = re.compile(r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]")
+
+
+def check_region(region: Region, path: str, *, loopback: bool) -> None:
+    """Check a region. `loopback` is true if only this machine can reach its nodes."""
+    check_name(region.name, f"{path}.name")
+    check_name(region.s3_region, f"{path}.s3_region")
+    node_count = len(region.nodes) if region.kubernetes is None else region.kubernetes.replicas
+    if node_count != 1 and node_count < MEMBER_COUNT_MIN:
+        raise TopologyError(
+            f"{path}.nodes" if region.kubernetes is None else f"{path}.kubernetes.replicas",
+            f"{node_count} nodes declared; a region has 1, or 3 and more, because two "
+            "nodes cannot survive the loss of either",
+        )
+    check_unique([node.name for node in region.nodes], f"{path}.nodes", "name")
+    for position, node in enumerate(region.nodes):
+        _check_node(node, f"{path}.nodes[{position}]", has_members=region.has_members)
+    if region.credentials is not None:
+        _check_credentials(region.credentials, f"{path}.credentials", loopback=loopback)
+    check_settings(region, path)
+    _check_buckets(region, path)
+    _check_users(region, path)
+
+
+def _check_node(node: Node, path: str, *, has_members: bool) -> None:
+    check_name(node.name, f"{path}.name")
+    check_port(node.port, f"{path}.port")
+    check_port(node.metrics_port, f"{path}.metrics_port")
+    if node.cluster_port is not None and not has_members:
+        raise TopologyError(
+            f"{path}.cluster_port", "is for the nodes of a region that has several; leave it out"
+        )
+    if has_members and not 1 <= node.cluster_ports[0] < PORT_MAX:
+        raise TopologyError(
+            f"{path}.cluster_port",
+            f"{node.cluster_ports[0]} is not a port with one above it (1 to {PORT_MAX - 1})",
+        )
+    _check_devices(node, f"{path}.devices")
+
+
+def _check_devices(node: Node, path: str) -> None:
+    if not node.devices or (len(node.devices) > 1 and node.host is None):
+        raise TopologyError(
+            path,
+            f"{len(node.devices)} devices declared; declare one, the node's data directory. "
+            "Only a node on a host can have more",
+        )
+    directories: list[PurePosixPath] = []
+    for position, device in enumerate(node.devices):
+        place = f"{path}[{position}].path"
+        if not device.path:
+            raise TopologyError(place, "must not be empty")
+        check_path(device.path, place)
+        if node.host is None and device != Device(device.path):
+            raise TopologyError(f"{path}[{position}]", "takes only a path, except on a host")
+        if device.weight is not None and not 0 <= device.weight <= _WEIGHT_MAX:
+            raise TopologyError(
+                f"{path}[{position}].weight", f"must be 0 to {_WEIGHT_MAX}, not {device.weight:g}"
+            )
+        directory = PurePosixPath(posixpath.normpath(device.path_on_host))
+        for index, other in enumerate(directories):
+            if directory.is_relative_to(other) or other.is_relative_to(directory):
+                raise TopologyError(
+                    place, f"{device.path!r} overlaps {path}[{index}]; use separate directories"
+                )
+        directories.append(directory)
+    if all(device.draining or device.weight == 0 for device in node.devices):
+        raise TopologyError(
+            path, "all devices are draining or have weight 0; leave one that accepts new data"
+        )
+
+
+def _check_credentials(credentials: Credentials, path: str, *, loopback: bool) -> None:
+    if not credentials.access_key_id or not credentials.secret_access_key:
+        raise TopologyError(path, "access_key_id and secret_access_key must not be empty")
+    if credentials.are_default and not loopback:
+        raise TopologyError(
+            path,
+            "the default credentials are allowed on loopback only; "
+            "leave them out to generate random credentials",
+        )
+
+
+def _check_buckets(region: Region, path: str) -> None:
+    check_unique([bucket.name for bucket in region.buckets], f"{path}.buckets", "name")
+    for position, bucket in enumerate(region.buckets):
+        if not _BUCKET_NAME.fullmatch(bucket.name):
+            raise TopologyError(
+                f"{path}.buckets[{position}].name",
+                f"{bucket.name!r} is not a bucket name (3 to 63 of a-z, 0-9, '.', '-')",
+            )
+        has_keys = any(section.startswith("storage.encryption") for section in region.settings)
+        if "encryption" in bucket.settings and not has_keys:
+            raise TopologyError(
+                f"{path}.buckets[{position}].encryption",
+                "needs a key to encrypt with; set settings.storage.encryption.master_key",
+            )
+        for place, name in _references(bucket.settings, f"{path}.buckets[{position}]"):
+            if name not in {user.name for user in region.users}:
+                raise TopologyError(place, f"there is no {name!r} among the region's users")
+
+
+def _references(value: object, path: str) -> Iterator[tuple[str, str]]:
+    """Yield the path and user name of each reference to a user in a bucket's settings."""
+    if isinstance(value, CanonicalIdOf):
+        yield path, value.user
+    elif isinstance(value, list):
+        for position, item in enumerate(value):
+            yield from _references(item, f"{path}[{position}]")
+    elif isinstance(value, dict):
+        for key, item in value.items():
+            yield from _references(item, f"{path}.{key}")
+
+
+def _check_users(region: Region, path: str) -> None:
+    check_unique([user.name for user in region.users], f"{path}.users", "name")
+    for position, user in enumerate(region.users):
+        if not user.name:
+            raise TopologyError(f"{path}.users[{position}].name", "must not be empty")
+        if user.access_keys < 0:
+            raise TopologyError(f"{path}.users[{position}].access_keys", "must be 0 or more")

@@ -1,0 +1,61 @@
+"""Checks of the `rucket.toml` settings that a region and its nodes declare."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket_platform.errors import TopologyError
+from rucket_platform.topology.model import Device
+from rucket_platform.topology.value_checks import check_path
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rucket_platform.topology.model import Node, Region, SettingValue
+
+REGION_WIDE_SETTINGS = {
+    "auth": ("sealing_key",),
+    "cluster": ("copies", "fragments", "out_after_s", "placement", "repair_fill_max"),
+    # The endpoint sends PROXY protocol headers to all nodes of a region or to none.
+    "server": ("admin_networks", "proxy_networks"),
+}
+"""The settings that a single node may not override, by section, besides the encryption keys."""
+
+
+def settings_in(region: Region, path: str) -> Iterator[tuple[str, str, str, SettingValue]]:
+    """Yield the path, section, key and value of each setting of a region and of its nodes."""
+    owners = {path: region.settings}
+    owners |= {f"{path}.nodes[{index}]": node.settings for index, node in enumerate(region.nodes)}
+    for owner, settings in owners.items():
+        for section, values in settings.items():
+            for key, value in values.items():
+                yield f"{owner}.settings.{section}.{key}", section, key, value
+
+
+def check_settings(region: Region, path: str) -> None:
+    """Check the settings of a region and of its nodes."""
+    for place, section, key, value in settings_in(region, path):
+        if section == "server" and key in ("tls_cert", "tls_key"):
+            raise TopologyError(place, "is set by tls of the whole stack; set it there")
+        if key.endswith("_file") or (section, key) == ("backup", "target"):
+            check_path(str(value), place)
+    for position, node in enumerate(region.nodes):
+        _check_node_settings(region, node, f"{path}.nodes[{position}]")
+
+
+def _check_node_settings(region: Region, node: Node, path: str) -> None:
+    for section, values in node.settings.items():
+        for key in values:
+            # A node with other keys could not decrypt the objects that its peers wrote.
+            is_key = section.startswith("storage.encryption") and not key.endswith("_file")
+            if is_key or key in REGION_WIDE_SETTINGS.get(section, ()):
+                raise TopologyError(
+                    f"{path}.settings.{section}.{key}",
+                    "must be the same on all nodes; move it to the region's settings",
+                )
+    first, *others = node.devices
+    is_plain = not others and first == Device(first.path, allow_root_disk=first.allow_root_disk)
+    if not is_plain and "devices" in region.settings_of(node).get("storage", {}):
+        raise TopologyError(
+            f"{path}.devices", "conflicts with the setting storage.devices; remove that setting"
+        )

@@ -1,0 +1,78 @@
+"""Checks of the limits that containers and Kubernetes put on a topology."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket_platform.errors import TopologyError
+from rucket_platform.topology.model import (
+    SECRET_SETTINGS,
+)
+from rucket_platform.topology.setting_checks import settings_in
+from rucket_platform.topology.value_checks import (
+    check_ip_address,
+    check_name,
+)
+
+if TYPE_CHECKING:
+    from rucket_platform.topology.model import Topology
+
+_PATHS = (("storage", "devices"), ("storage.encryption", "key_file"))
+_SECTIONS_OF_SECRET_URLS = ("events",)
+
+
+def check_containers(topology: Topology) -> None:
+    """Refuse what a node in a container cannot use."""
+    for position, region in enumerate(topology.regions):
+        path = f"regions[{position}]"
+        if region.credentials is not None and region.credentials.are_default:
+            raise TopologyError(
+                f"{path}.credentials",
+                "a server in a container cannot see client addresses, so it refuses the default "
+                "credentials; leave them out to generate random credentials",
+            )
+        for place, section, key, _ in settings_in(region, path):
+            if (section, key) in _PATHS:
+                raise TopologyError(
+                    place,
+                    "names a file of this machine, which a container doesn't see; "
+                    "run this region's nodes as processes",
+                )
+
+
+def check_kubernetes(topology: Topology) -> None:
+    """Check the regions that run in Kubernetes."""
+    if topology.endpoint_port is not None:
+        raise TopologyError(
+            "endpoint",
+            "is a process of this machine; in Kubernetes, clients use a Service or Ingress",
+        )
+    for position, region in enumerate(topology.regions):
+        path, pods = f"regions[{position}]", region.kubernetes
+        if pods is None:
+            continue
+        check_name(pods.namespace, f"{path}.kubernetes.namespace")
+        if region.credentials is not None and region.credentials.are_default:
+            raise TopologyError(f"{path}.credentials", "the default credentials are refused there")
+        if topology.replicate:
+            _check_region_address(pods.region_address, f"{path}.kubernetes.region_address")
+        if (region.buckets or region.users) and pods.endpoint is None:
+            raise TopologyError(
+                f"{path}.kubernetes.endpoint",
+                "is missing: buckets and users are created from this machine through that URL",
+            )
+        for section, settings in region.settings.items():
+            for key in sorted(settings.keys() & set(SECRET_SETTINGS)):
+                if key == "url" and section not in _SECTIONS_OF_SECRET_URLS:
+                    continue
+                raise TopologyError(
+                    f"{path}.settings.{section}.{key}",
+                    "would be readable in a ConfigMap; take it from a Secret, by existingSecret "
+                    "or extraEnv of the chart in kubernetes.values",
+                )
+
+
+def _check_region_address(address: str | None, path: str) -> None:
+    if address is None:
+        raise TopologyError(path, "is missing: other regions reach this one there")
+    check_ip_address(address, path)

@@ -1,0 +1,119 @@
+"""Validates a whole topology, and checks the sections that apply to all regions."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING
+
+from rucket_platform.errors import TopologyError
+from rucket_platform.topology.host_checks import check_hosts
+from rucket_platform.topology.model import (
+    is_loopback,
+)
+from rucket_platform.topology.monitoring_checks import check_monitoring
+from rucket_platform.topology.port_checks import check_ports
+from rucket_platform.topology.region_checks import check_region
+from rucket_platform.topology.setting_checks import settings_in
+from rucket_platform.topology.substrate_checks import check_containers, check_kubernetes
+from rucket_platform.topology.value_checks import (
+    check_ip_address,
+    check_port,
+    check_unique,
+)
+
+if TYPE_CHECKING:
+    from rucket_platform.topology.model import Topology
+
+_CERTIFIED_NAME = re.compile(r"(\*\.)?[A-Za-z0-9:][A-Za-z0-9.:_-]*")
+_GEO_SETTINGS = ("regions", "bind", "secret")
+
+
+def validate(topology: Topology) -> None:
+    """Check the values of a topology and the rules between its parts.
+
+    Raises:
+        TopologyError: A field is invalid. The error names the first one.
+    """
+    if not topology.regions:
+        raise TopologyError("regions", "declare at least one region")
+    if topology.start_timeout_s <= 0:
+        raise TopologyError("start_timeout_s", "must be above 0 seconds")
+    if topology.bind != "localhost":
+        check_ip_address(topology.bind, "bind")
+    check_unique([region.name for region in topology.regions], "regions", "name")
+    for position, region in enumerate(topology.regions):
+        check_region(region, f"regions[{position}]", loopback=is_loopback(topology.bind))
+    if topology.replicate:
+        _check_replication(topology)
+    _check_endpoint(topology)
+    check_hosts(topology)
+    _check_tls(topology)
+    check_monitoring(topology)
+    check_ports(topology)
+    if topology.has_pods:
+        check_kubernetes(topology)
+    elif topology.image is not None:
+        check_containers(topology)
+
+
+def _check_replication(topology: Topology) -> None:
+    names = [region.s3_region for region in topology.regions]
+    given = topology.given_credentials
+    for position, region in enumerate(topology.regions):
+        path = f"regions[{position}]"
+        first = names.index(region.s3_region)
+        if first < position:
+            raise TopologyError(
+                f"{path}.s3_region",
+                f"{region.s3_region!r} is also that of regions[{first}]; regions that replicate "
+                f"need different S3 regions",
+            )
+        if region.credentials is not None and region.credentials != given:
+            raise TopologyError(
+                f"{path}.credentials",
+                "regions that replicate have the same root credentials; "
+                "leave them out to generate random credentials",
+            )
+        for place, section, key, _ in settings_in(region, path):
+            if section == "geo" and key in _GEO_SETTINGS:
+                raise TopologyError(place, "is set by replicate")
+
+
+def _check_endpoint(topology: Topology) -> None:
+    if topology.endpoint_port is None:
+        return
+    check_port(topology.endpoint_port, "endpoint.port")
+    if len(topology.regions) > 1 and not topology.replicate:
+        raise TopologyError(
+            "endpoint",
+            "would route clients to regions that store different objects; "
+            "set replicate: true, or declare one region",
+        )
+
+
+def _check_tls(topology: Topology) -> None:
+    tls = topology.tls
+    if tls is None:
+        return
+    if topology.has_pods and not topology.hosts:
+        raise TopologyError(
+            "tls",
+            "is for nodes outside of Kubernetes; for pods, set tls.existingSecret of the chart",
+        )
+    if topology.image is not None and not topology.hosts:
+        raise TopologyError(
+            "tls", "is for processes and hosts; terminate TLS in a proxy in front of the containers"
+        )
+    if (tls.certificate is None) != (tls.key is None):
+        missing = "certificate" if tls.certificate is None else "key"
+        raise TopologyError(f"tls.{missing}", "is missing: give certificate and key, or neither")
+    if tls.certificate is None and tls.authority is not None:
+        raise TopologyError(
+            "tls.authority",
+            "vouches for a certificate of your own; set tls.certificate and tls.key",
+        )
+    if tls.certificate is not None and tls.names:
+        raise TopologyError("tls.names", "cannot be added to your own certificate; remove them")
+    for position, name in enumerate(tls.names):
+        if not _CERTIFIED_NAME.fullmatch(name):
+            raise TopologyError(f"tls.names[{position}]", f"{name!r} is not an address or a name")

@@ -1,0 +1,53 @@
+"""Checks of single values that several parts of a topology have."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+
+from rucket_platform.errors import TopologyError
+
+PORT_MAX = 65535
+
+_NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?")
+_CONTROL_CHARACTER = re.compile("[\x00-\x1f\x7f-\x9f\u2028\u2029]")
+
+
+def check_name(name: str, path: str) -> None:
+    """Refuse a name that cannot be part of a DNS name or a directory name."""
+    if not _NAME.fullmatch(name):
+        raise TopologyError(
+            path, f"{name!r} is not a name (1 to 40 of a-z, 0-9 and '-', no '-' at either end)"
+        )
+
+
+def check_unique(names: list[str], path: str, key: str) -> None:
+    """Refuse a duplicate among `names`, the values of `key` in the list at `path`."""
+    for position, name in enumerate(names):
+        first = names.index(name)
+        if first < position:
+            raise TopologyError(
+                f"{path}[{position}].{key}", f"{name!r} is also the {key} of {path}[{first}]"
+            )
+
+
+def check_path(text: str, path: str) -> None:
+    """Refuse a file path that cannot be written on one line of a unit file."""
+    if _CONTROL_CHARACTER.search(text):
+        raise TopologyError(
+            path, f"{text!r} contains a control character, such as a line break; remove it"
+        )
+
+
+def check_port(port: int, path: str) -> None:
+    """Refuse a number that is not a TCP port."""
+    if not 1 <= port <= PORT_MAX:
+        raise TopologyError(path, f"{port} is not a port (1 to {PORT_MAX})")
+
+
+def check_ip_address(address: str, path: str) -> None:
+    """Refuse a string that is not an IPv4 or IPv6 address."""
+    try:
+        ipaddress.ip_address(address)
+    except ValueError:
+        raise TopologyError(path, f"{address!r} is not an IP address") from None

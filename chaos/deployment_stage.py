@@ -11,6 +11,7 @@ from chaos.group import Group, Links
 from chaos.scenario import Need
 from chaos.server_stage import surroundings
 from chaos.stage import Stage
+from rucket_platform.child_process import child_process
 from rucket_platform.clients.health import Health, probe
 from rucket_platform.errors import FaultError, WaitTimeout
 from rucket_platform.faults.toxiproxy import run_toxiproxy
@@ -79,16 +80,10 @@ def _front(endpoints: Sequence[str]) -> Iterator[str]:
     command = [sys.executable, "-m", "rucket_platform.front", "--bind", f"{_HOST}:{port}"]
     for number, endpoint in enumerate(endpoints):
         command += ["--region", f"region-{number + 1}={endpoint}"]
-    process = subprocess.Popen(
-        command, stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL, start_new_session=True
-    )
     endpoint = f"http://{_HOST}:{port}"
-    try:
+    with child_process(command, stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL):
         _wait_ready(endpoint)
         yield endpoint
-    finally:
-        process.kill()
-        process.wait()
 
 
 def _wait_ready(endpoint: str) -> None:

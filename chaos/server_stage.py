@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 from chaos.errors import ChaosError
 from chaos.scenario import Need
 from chaos.stage import Stage, Surroundings
+from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.errors import TargetError
 from rucket_platform.faults.disks import can_mount, small_disk
 from rucket_platform.faults.loop_disks import can_loop, can_slow_down, loop_disk
@@ -55,13 +56,14 @@ class _CommandServer:
     def start(self) -> Target:
         """Run it until it answers."""
         try:
-            self._process = subprocess.Popen(
-                self._command,
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.DEVNULL,
-                stderr=subprocess.DEVNULL,
-                start_new_session=True,
-            )
+            with interrupts_deferred():  # `stop` must know the process.
+                self._process = subprocess.Popen(
+                    self._command,
+                    stdin=subprocess.DEVNULL,
+                    stdout=subprocess.DEVNULL,
+                    stderr=subprocess.DEVNULL,
+                    start_new_session=True,
+                )
         except OSError as error:
             raise ChaosError(f"{self._command[0]} can't be run: {error}") from error
         process = self._process

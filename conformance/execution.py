@@ -25,12 +25,14 @@ from conformance.configuration import account_sets, configuration_text
 from conformance.errors import SuiteError
 from conformance.recorder import PLAN_VARIABLE
 from conformance.results import Result, collect
+from rucket_platform.child_process import child_process
 from rucket_platform.clients.authority import authority_file
 from rucket_platform.targets.leftovers import remove_buckets
 from rucket_platform.targets.reach import why_gone
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
+    from contextlib import AbstractContextManager
 
     from conformance.selection import ListedTest
     from conformance.suite import Suite
@@ -223,28 +225,24 @@ class _PassRun:
         }
         (self._folder / "plan.json").write_text(json.dumps(plan), encoding="utf-8")
 
-    @contextmanager
-    def _process(self, one: _Pass, log: IO[bytes]) -> Iterator[subprocess.Popen[bytes]]:
+    def _process(
+        self, one: _Pass, log: IO[bytes]
+    ) -> AbstractContextManager[subprocess.Popen[bytes]]:
         modules = sorted({test.node_id.partition("::")[0] for test in one.tests})
-        process = subprocess.Popen(
+        return child_process(
             [
                 *(str(self._suite.python), "-m", "pytest", "-p", _PLUGIN, *modules),
                 *("-q", "-p", "no:cacheprovider", "-W", "ignore", "-n", str(one.worker_count)),
                 *("--timeout", str(self._pace.test_timeout_s)),
             ],
+            # The workers are in pytest's session, and must stop before the server does.
+            lambda process: _kill_group(process.pid),
             cwd=self._suite.directory,
             env=self._environment(),
             stdin=subprocess.DEVNULL,
             stdout=log,
             stderr=subprocess.STDOUT,
-            start_new_session=True,
         )
-        try:
-            yield process
-        finally:
-            # The workers are in its session; none may go on against a server that is going.
-            _kill_group(process.pid)
-            process.wait()
 
     def _environment(self) -> dict[str, str]:
         trusted = authority_file(self._target.authority)

@@ -10,7 +10,7 @@ import math
 import subprocess
 import sys
 import time
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -24,6 +24,7 @@ from loadtests.recording import Recording
 from loadtests.shapes import REPORT_LAG_S
 from loadtests.users import PROFILES
 from loadtests.work import MESSAGE_KEY
+from rucket_platform.child_process import child_process
 from rucket_platform.substrates.ports import find_free
 
 if TYPE_CHECKING:
@@ -184,31 +185,26 @@ def _shifted(recording: Recording, offset_s: float) -> Recording:
 
 @contextmanager
 def _workers(plan: Plan, count: int) -> Iterator[list[subprocess.Popen[bytes]]]:
-    workers: list[subprocess.Popen[bytes]] = []
-    try:
+    with ExitStack() as stack:
+        workers = []
         for number in range(count):
-            worker = subprocess.Popen(
-                [sys.executable, "-m", "loadtests.worker", str(number)],
-                stdin=subprocess.PIPE,
-                stdout=subprocess.DEVNULL,
-                stderr=None,
-                # Ctrl-C is the master's matter: it tells the workers.
-                start_new_session=True,
+            command = [sys.executable, "-m", "loadtests.worker", str(number)]
+            worker = stack.enter_context(
+                child_process(command, _stop, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL)
             )
             workers.append(worker)
             assert worker.stdin is not None
             worker.stdin.write(plan.to_json().encode())
             worker.stdin.close()
         yield workers
-    finally:
-        for worker in workers:
-            worker.terminate()
-        for worker in workers:
-            try:
-                worker.wait(_STOP_TIMEOUT_S)
-            except subprocess.TimeoutExpired:
-                worker.kill()
-                worker.wait()
+
+
+def _stop(worker: subprocess.Popen[bytes]) -> None:
+    worker.terminate()
+    try:
+        worker.wait(_STOP_TIMEOUT_S)
+    except subprocess.TimeoutExpired:
+        worker.kill()
 
 
 def _wait_for(

@@ -6,13 +6,13 @@ Source: https://github.com/Shopify/toxiproxy, README, "Toxics" and "HTTP API".
 from __future__ import annotations
 
 import subprocess
-import tempfile
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Literal
 
 import httpx
 
+from rucket_platform.child_process import child_process
 from rucket_platform.errors import FaultError, WaitTimeout
 from rucket_platform.substrates.ports import find_free
 from rucket_platform.wait import wait_until
@@ -133,22 +133,14 @@ def run_toxiproxy(executable: Path) -> Iterator[Toxiproxy]:
         FaultError: It doesn't start, or doesn't answer.
     """
     (api_port,) = find_free(_HOST, 1)
-    with tempfile.TemporaryFile() as log:
-        process = subprocess.Popen(
-            [str(executable), "-host", _HOST, "-port", str(api_port)],
-            stdin=subprocess.DEVNULL,
-            stdout=log,
-            stderr=subprocess.STDOUT,
-            start_new_session=True,
-        )
-        url = f"http://{_HOST}:{api_port}"
-        try:
-            with httpx.Client(base_url=url, timeout=_TIMEOUT_S, trust_env=False) as api:
-                _wait_ready(api, process)
-                yield Toxiproxy(api)
-        finally:
-            process.kill()
-            process.wait()
+    command = [str(executable), "-host", _HOST, "-port", str(api_port)]
+    url, discarded = f"http://{_HOST}:{api_port}", subprocess.DEVNULL
+    with (
+        child_process(command, stdin=discarded, stdout=discarded, stderr=discarded) as process,
+        httpx.Client(base_url=url, timeout=_TIMEOUT_S, trust_env=False) as api,
+    ):
+        _wait_ready(api, process)
+        yield Toxiproxy(api)
 
 
 @contextmanager

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 import psutil
 
+from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.errors import NodeStartFailed, SubstrateError, WaitTimeout
 from rucket_platform.substrates.node_files import NodeFiles, NodeRecord
 from rucket_platform.substrates.process_identity import (
@@ -77,7 +78,8 @@ class DetachedProcess:
             NodeStartFailed: It ended, or was not ready in time.
         """
         self.files.rotate_log()
-        with self.files.log.open("ab") as log:
+        # Without its record, an interrupted start would leave a process that `stop` cannot find.
+        with interrupts_deferred(), self.files.log.open("ab") as log:
             log_start = log.tell()
             try:
                 process = subprocess.Popen(
@@ -91,12 +93,12 @@ class DetachedProcess:
                 )
             except OSError as error:
                 raise SubstrateError(f"{self.title}: can't run {command[0]}: {error}") from error
-        self.files.log.chmod(0o600)
-        # While we live, whoever we started is reaped when it ends; afterwards init does that.
-        threading.Thread(target=process.wait, name=f"reap-{process.pid}", daemon=True).start()
-        identity = identify(process.pid)
-        if identity is not None:
-            self.files.write_record(NodeRecord(identity, tuple(command), config_digest))
+            self.files.log.chmod(0o600)
+            # While we live, whoever we started is reaped when it ends; afterwards init does that.
+            threading.Thread(target=process.wait, name=f"reap-{process.pid}", daemon=True).start()
+            identity = identify(process.pid)
+            if identity is not None:
+                self.files.write_record(NodeRecord(identity, tuple(command), config_digest))
         reason, exit_code = f"not ready within {timeout_s:g} s", None
         try:
             wait_until(

@@ -1,0 +1,38 @@
+"""Starts a child process that is always stopped again, also after Ctrl-C."""
+
+from __future__ import annotations
+
+import subprocess
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any
+
+from rucket_platform.command_line import interrupts_deferred
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Sequence
+
+
+@contextmanager
+def child_process(
+    command: Sequence[str],
+    stop: Callable[[subprocess.Popen[bytes]], None] = subprocess.Popen.kill,
+    **options: Any,
+) -> Iterator[subprocess.Popen[bytes]]:
+    """Runs a command in its own session until the context ends.
+
+    Ctrl-C does not reach another session. An interrupt inside `Popen` would therefore leave a
+    process that nothing stops, so interrupts are deferred until the process is known.
+
+    Args:
+        stop: makes the process exit. The context then waits for the exit.
+        options: arguments of `subprocess.Popen`.
+    """
+    process = None
+    try:
+        with interrupts_deferred():
+            process = subprocess.Popen(command, start_new_session=True, **options)
+        yield process
+    finally:
+        if process is not None:
+            stop(process)
+            process.wait()

@@ -1,16 +1,16 @@
-"""Large writes past the page cache (O_DIRECT).
+"""Large writes that bypass the page cache (O_DIRECT).
 
-To copy large bodies into the page cache took 40 % of the gateways' CPU time under multipart uploads
-(docs/decisions/0006-io-path.md). What is written past it has to come from the device when it is
-first read. What is written so is as durable as anything else before a sync: not at all.
+Copying large bodies into the page cache took 40% of the gateways' CPU time during multipart uploads
+(docs/decisions/0006-io-path.md). The cost of direct I/O is that the first read must go to the
+device. Like buffered writes, direct writes are not durable until the file is synced.
 
 ::
 
-    |<- head ->|<------------- whole pages ------------->|<- tail ->|
-       cache     device, by way of a buffer of whole pages    cache
+     |<- head ->|<------------- whole pages ------------->|<- tail ->|
+      page cache    direct, through a page-aligned buffer   page cache
 
-No page is written in both ways by one write. Where a file system refuses (EINVAL), or all buffers
-are lent, everything goes through the cache. Source: open(2), O_DIRECT.
+A single write never uses both paths for the same page. If the file system rejects O_DIRECT (EINVAL)
+or all buffers are in use, the whole write goes through the page cache. Source: open(2), O_DIRECT.
 """
 
 from __future__ import annotations
@@ -28,24 +28,24 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
 
 PAGE_SIZE_BYTES: Final = 4096
-"""The alignment of offsets, sizes and addresses: enough for any device."""
+"""The alignment of offsets, sizes and addresses, which is sufficient for any device."""
 
 DIRECT_SIZE_BYTES_MIN: Final = 512 * 1024
-"""Below, to wait for the device at each write costs more than the copy."""
+"""For smaller writes, waiting for the device costs more than copying into the page cache."""
 
 _BUFFER_SIZE_BYTES: Final = 1024 * 1024
 _BUFFER_COUNT_MAX: Final = 8
 
 
 class PageBuffers:
-    """Up to `count_max` buffers that begin at a page, made when first lent and then kept."""
+    """A pool of up to `count_max` page-aligned buffers, allocated on first use and then reused."""
 
     def __init__(self, count_max: int = _BUFFER_COUNT_MAX) -> None:
         self._free: deque[memoryview | None] = deque([None] * count_max)
 
     @contextmanager
     def lent(self) -> Iterator[memoryview | None]:
-        """A buffer, which is the borrower's alone meanwhile; None where all are lent."""
+        """Yields a buffer for exclusive use, or None if all buffers are in use."""
         try:
             buffer = self._free.pop()
         except IndexError:
@@ -60,14 +60,14 @@ class PageBuffers:
 
 
 class Pieces:
-    """Buffers that are taken from the front."""
+    """A queue of buffers that is consumed from the front."""
 
     def __init__(self, buffers: Sequence[Buffer]) -> None:
         self._views = deque(memoryview(buffer) for buffer in buffers)
         self.size_bytes = sum(map(len, self._views))
 
     def take(self, size_bytes: int) -> list[memoryview]:
-        """The next `size_bytes` bytes, without a copy."""
+        """Removes and returns the next `size_bytes` bytes without copying them."""
         taken = []
         self.size_bytes -= size_bytes
         while size_bytes:
@@ -80,31 +80,32 @@ class Pieces:
         return taken
 
     def put_back(self, data: bytes) -> None:
-        """Puts `data` to the front."""
+        """Pushes `data` back onto the front of the queue."""
         self._views.appendleft(memoryview(data))
         self.size_bytes += len(data)
 
 
 def write_pages(descriptor: int, offset: int, pieces: Pieces, buffer: memoryview) -> int:
-    """Writes as many whole pages of `pieces` as there are, past the cache.
+    """Writes all whole pages in `pieces` with direct I/O.
 
     Args:
-        descriptor: of the file, opened without O_DIRECT.
-        offset: where to; a multiple of `PAGE_SIZE_BYTES`.
-        pieces: what to write; what was written is taken.
+        descriptor: the file, opened without O_DIRECT.
+        offset: the file offset, a multiple of `PAGE_SIZE_BYTES`.
+        pieces: the data to write. Written bytes are removed from the queue.
 
     Returns:
-        How far it came. What `pieces` has left begins there.
+        The file offset at which the remaining bytes of `pieces` belong.
 
     Raises:
-        OSError: the device refuses.
+        OSError: the write failed.
     """
     try:
-        # Opened once more, since others write this file through the cache at the same time.
+        # Use a second descriptor, because other threads do buffered writes to this file
+        # concurrently.
         flags = os.O_WRONLY | os.O_DIRECT | os.O_CLOEXEC
         direct = os.open(f"/proc/self/fd/{descriptor}", flags)
     except OSError:
-        return offset  # the cache's way will meet, and report, whatever else may be wrong
+        return offset  # the buffered fallback will report any real error
     try:
         while size_bytes := min(
             len(buffer), pieces.size_bytes // PAGE_SIZE_BYTES * PAGE_SIZE_BYTES

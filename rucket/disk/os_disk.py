@@ -1,5 +1,6 @@
-"""The `Disk` port on Linux. The only module, with `os_file`, that opens, syncs, links, renames or
-removes a file of the data directory.
+"""The Linux implementation of the `Disk` port.
+
+Only this module and `os_file` open, sync, link, rename or remove files in the data directory.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ _NANOSECONDS_PER_MS = 1_000_000
 
 
 class OsDisk(Disk):
-    """Files of the operating system. Files are made 0600, directories 0700."""
+    """Access to the local file system. Creates files with mode 0600 and directories with 0700."""
 
     def __init__(self) -> None:
         self._page_buffers = PageBuffers()
@@ -38,9 +39,7 @@ class OsDisk(Disk):
 
     @override
     def create_unnamed(self, directory: str) -> OsFile:
-        """The file system has to know O_TMPFILE, as ext4, XFS, Btrfs,
-        tmpfs and recent overlayfs do.
-        """
+        """Requires O_TMPFILE, which ext4, XFS, Btrfs, tmpfs and recent overlayfs support."""
         with device_errors(directory):
             flags = os.O_RDWR | os.O_TMPFILE | os.O_CLOEXEC
             descriptor = os.open(directory, flags, _FILE_MODE)
@@ -62,8 +61,8 @@ class OsDisk(Disk):
         while not directory.exists():
             missing.append(directory)
             directory = directory.parent
-        # The one that exists may have been made by a process that was killed before its sync. Where
-        # we may not even look, it wasn't one of ours.
+        # A process may have created the existing ancestor and been killed before syncing its
+        # parent. If the parent is unreadable, Rucket cannot have created the ancestor.
         if os.access(directory.parent, os.R_OK):
             self.sync_directory(str(directory.parent))
         for directory in reversed(missing):

@@ -1,4 +1,4 @@
-"""The `File` port on Linux."""
+"""The Linux implementation of the `File` port."""
 
 from __future__ import annotations
 
@@ -27,16 +27,18 @@ if TYPE_CHECKING:
 
 _NO_ROOM = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 _BUFFERS_PER_CALL_MAX = 512  # below IOV_MAX
-_CAN_ASK_CACHE = hasattr(os, "RWF_NOWAIT")  # not in a Python built for old systems, as conda's is
+_CAN_ASK_CACHE = hasattr(os, "RWF_NOWAIT")  # missing from Pythons built for old systems (conda)
 
 
 class device_errors:  # noqa: N801 - used like the context managers of contextlib
-    """Translates OSError into what the `Disk` port promises; a missing or taken name stays what it
-    is. A class, because every write enters it and a generator takes three times as long.
+    """Translates OSError into the exceptions of the `Disk` port.
+
+    FileNotFoundError and FileExistsError pass through unchanged. This is a class because every
+    write enters it, and a generator-based context manager is three times slower.
 
     Raises:
-        StorageFullError: no room.
-        DeviceError: any other refusal.
+        StorageFullError: the device is out of space.
+        DeviceError: any other I/O error.
     """
 
     __slots__ = ("_path",)
@@ -56,10 +58,10 @@ class device_errors:  # noqa: N801 - used like the context managers of contextli
 
 
 class OsFile(File):
-    """An open file descriptor.
+    """An open file.
 
     Args:
-        descriptor: which this closes.
+        descriptor: the file descriptor, which this object owns and closes.
     """
 
     def __init__(
@@ -129,8 +131,8 @@ class OsFile(File):
         try:
             count = os.preadv(self._descriptor, [data], offset, os.RWF_NOWAIT)
         except OSError:
-            # Not cached, or a file system that can't tell: the caller reads with read_at, which
-            # meets, and reports, whatever else may be wrong.
+            # The data is not cached, or the file system lacks RWF_NOWAIT. The caller falls back to
+            # read_at, which reports any real error.
             return None
         return data if count == size_bytes else None
 
@@ -147,7 +149,7 @@ class OsFile(File):
 
     @override
     def try_lock(self) -> bool:
-        """Source: flock(2)."""
+        """Takes an exclusive flock(2) without blocking."""
         with device_errors(self._path):
             try:
                 fcntl.flock(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -162,12 +164,12 @@ class OsFile(File):
 
     @override
     def link(self, path: str) -> None:
-        """Source: open(2), O_TMPFILE."""
+        """Links an O_TMPFILE file into a directory, as described in open(2)."""
         directory, name = os.path.split(path)
         with device_errors(path):
             descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
             try:
-                # With a directory descriptor os.link is linkat with AT_SYMLINK_FOLLOW.
+                # Given a directory descriptor, os.link calls linkat with AT_SYMLINK_FOLLOW.
                 os.link(f"/proc/self/fd/{self._descriptor}", name, dst_dir_fd=descriptor)
             finally:
                 os.close(descriptor)
@@ -177,4 +179,4 @@ class OsFile(File):
     def close(self) -> None:
         descriptor, self._descriptor = self._descriptor, -1
         if descriptor >= 0:
-            os.close(descriptor)  # it is free even where this fails
+            os.close(descriptor)  # the descriptor is released even if close fails

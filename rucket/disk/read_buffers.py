@@ -1,9 +1,9 @@
-"""Buffers of large reads, used again once nobody refers to them.
+"""A pool of buffers for large reads. A buffer is reused once nothing references it.
 
-A new buffer is cleared before it is read into, and lies somewhere else than the last one, which the
-processor still has in its cache: 7 % of what a GET of 1 MiB costs the server. Who has got one
-doesn't give it back, since nobody could say when the last piece of an answer has left for the
-kernel: CPython's reference count does. Source: sys.getrefcount.
+A newly allocated buffer must be zeroed and is not in the CPU cache, which accounts for 7% of the
+server's cost of a 1 MiB GET. Callers do not return buffers explicitly, because they cannot know
+when the last piece of a response has been handed to the kernel. The pool checks CPython's reference
+count instead (sys.getrefcount).
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ READ_BUFFER_SIZE_BYTES: Final = 1280 * 1024
 READ_BUFFER_COUNT_MAX: Final = 8
 
 _SIZE_BYTES_MIN: Final = 16 * 1024
-"""To clear less than this takes no longer than to look for a buffer."""
+"""Below this size, zeroing a new buffer is no slower than searching the pool."""
 
 
 def _count_of_unused() -> int:
-    """The reference count of an object that only one local variable refers to: it depends on the
-    version of Python.
+    """Returns the reference count of an object held only by a local variable. The value depends on
+    the Python version.
     """
     buffer = bytearray()
     return getrefcount(buffer)
@@ -31,24 +31,26 @@ _UNUSED = _count_of_unused()
 
 
 class ReadBuffers:
-    """Up to `count_max` buffers of `size_bytes`, made when first needed and then kept."""
+    """A pool of up to `count_max` buffers of `size_bytes`, allocated on demand and then reused."""
 
     def __init__(
         self, size_bytes: int = READ_BUFFER_SIZE_BYTES, count_max: int = READ_BUFFER_COUNT_MAX
     ) -> None:
         self._size_bytes = size_bytes
         self._count_max = count_max
-        self._buffers: deque[bytearray] = deque()  # the one used last is the last
+        self._buffers: deque[bytearray] = deque()  # the most recently used buffer is last
 
     def take(self, size_bytes: int) -> bytearray | memoryview:
-        """`size_bytes` writable bytes of any content, the caller's for as long as anything refers
-        to them. Threads may call this at the same time.
+        """Returns `size_bytes` writable, uninitialized bytes. Thread-safe.
+
+        The caller has exclusive use of the buffer for as long as anything references it.
         """
         if not _SIZE_BYTES_MIN <= size_bytes <= self._size_bytes:
             return bytearray(size_bytes)
         for _ in range(len(self._buffers)):
             try:
-                # Nobody else can find it until it is put back, with a view that refers to it.
+                # No other thread can see the buffer until it is put back, and by then the view
+                # holds a reference to it.
                 buffer = self._buffers.pop()
             except IndexError:
                 break

@@ -1,7 +1,7 @@
-"""Where a server listens: ``HOST:PORT``, IPv6 in brackets.
+"""Listen addresses in the form ``HOST:PORT``, with IPv6 addresses in brackets.
 
-Hosts are addresses, not names (``localhost`` is 127.0.0.1): a server that listens somewhere else
-after a change in DNS is nobody's wish.
+The host must be an IP address or ``localhost`` (127.0.0.1). Host names are rejected so that a DNS
+change cannot alter the address that a server listens on.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _ALL_HOSTS = {"0.0.0.0", "::"}  # noqa: S104 -- compared, not bound
 
 @dataclass(frozen=True, slots=True)
 class BindAddress:
-    """An address and a port.
+    """An IP address and a port.
 
     Attributes:
         host: an IPv4 or IPv6 address, without brackets.
@@ -30,22 +30,22 @@ class BindAddress:
     port: int
 
     def __str__(self) -> str:
-        """As `parse_bind_address` reads it."""
+        """Formats the address so that `parse_bind_address` accepts it."""
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
     def overlaps(self, other: BindAddress) -> bool:
-        """Whether two can't listen at these: port and host are the same, or one host is all."""
+        """Whether the addresses conflict: the same port, and the same host or a wildcard host."""
         hosts = {self.host, other.host}
         return self.port == other.port and (len(hosts) == 1 or bool(hosts & _ALL_HOSTS))
 
     @property
     def is_loopback(self) -> bool:
-        """Whether only this machine can reach it."""
+        """Whether the address is reachable only from this machine."""
         return ipaddress.ip_address(self.host).is_loopback
 
     @property
     def endpoint_host(self) -> str:
-        """The host as clients on this machine write it in a URL."""
+        """The host that local clients use in a URL."""
         address = ipaddress.ip_address(self.host)
         if address.is_unspecified:
             return "127.0.0.1" if address.version == 4 else "[::1]"  # noqa: PLR2004 -- IPv4
@@ -53,10 +53,10 @@ class BindAddress:
 
 
 def parse_host(text: str) -> str:
-    """The address that `text` names.
+    """Parses and normalizes an IP address.
 
     Raises:
-        ValueError: it isn't one.
+        ValueError: `text` is neither an IP address nor ``localhost``.
     """
     if text == "localhost":
         return "127.0.0.1"
@@ -69,10 +69,10 @@ def parse_host(text: str) -> str:
 
 
 def parse_bind_address(text: str) -> BindAddress:
-    """Reads ``HOST:PORT`` or ``[IPV6]:PORT``.
+    """Parses ``HOST:PORT`` or ``[IPV6]:PORT``.
 
     Raises:
-        ValueError: it is neither.
+        ValueError: `text` has neither form.
     """
     match = _HOST_AND_PORT.fullmatch(text)
     if match is None:
@@ -87,10 +87,10 @@ def parse_bind_address(text: str) -> BindAddress:
 
 
 def parse_member_address(text: str) -> BindAddress:
-    """Reads where other nodes of a cluster reach one: there, and at the port above it.
+    """Parses the cluster address of a node. A node uses the given port and the next higher port.
 
     Raises:
-        ValueError: it is no address, or there is no port above it.
+        ValueError: the address is invalid, or the port is 65535.
     """
     address = parse_bind_address(text)
     if address.port == PORT_MAX:
@@ -99,5 +99,7 @@ def parse_member_address(text: str) -> BindAddress:
 
 
 def share_a_port(first: BindAddress, second: BindAddress) -> bool:
-    """Whether two members would be in each other's way, each with the port above its own."""
+    """Whether the ports of two nodes collide, given that each node also uses the next higher
+    port.
+    """
     return first.host == second.host and abs(first.port - second.port) <= 1

@@ -1,7 +1,7 @@
-"""The checksums that S3 keeps with an object: which algorithms there are, and what one covers.
+"""The algorithms and types of S3 object checksums.
 
-A stored value is a ``rucket.model.records.Checksum``. Knows no HTTP and computes nothing.
-Source: S3 User Guide, "Checking object integrity".
+A stored checksum is a ``rucket.model.records.Checksum``. This module does not compute checksums or
+handle HTTP. Source: S3 User Guide, "Checking object integrity".
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from enum import StrEnum
 
 
 class ChecksumAlgorithm(StrEnum):
-    """An additional checksum; the value is the name S3 gives it in headers and documents."""
+    """An S3 checksum algorithm. The value is the name used in headers and XML documents."""
 
     CRC32 = "CRC32"
     CRC32C = "CRC32C"
@@ -25,12 +25,12 @@ class ChecksumAlgorithm(StrEnum):
 
     @property
     def digest_size_bytes(self) -> int:
-        """Length of one digest; CRCs and xxHashes are big-endian integers."""
+        """The length of a digest. CRCs and xxHashes are big-endian integers."""
         return _DIGEST_SIZE_BYTES[self]
 
     @property
     def is_crc(self) -> bool:
-        """Whether the checksum of a whole follows from those of its parts."""
+        """Whether the checksum of an object can be computed from the checksums of its parts."""
         return self in _CRCS
 
 

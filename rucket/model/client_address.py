@@ -1,4 +1,4 @@
-"""The address of a client, as lists of networks judge it."""
+"""Parses client IP addresses and matches them against lists of networks."""
 
 from __future__ import annotations
 
@@ -13,19 +13,20 @@ Network = IPv4Network | IPv6Network
 
 
 def client_address(written: str | bytes) -> Address:
-    """The address in a text, or in its 4 or 16 bytes.
+    """Parses an IP address from a string, or from 4 or 16 packed bytes.
 
-    A socket of both versions sees an IPv4 client as ``::ffff:10.0.0.1``, which no IPv4 network has.
+    A dual-stack socket reports an IPv4 client as ``::ffff:10.0.0.1``. Such an address is converted
+    to IPv4, because it would not match any IPv4 network otherwise.
 
     Raises:
-        ValueError: it is none.
+        ValueError: the input is not an IP address.
     """
     address = ip_address(written)
     return getattr(address, "ipv4_mapped", None) or address
 
 
 def is_within(host: str, networks: Iterable[Network]) -> bool:
-    """Whether one of the networks has the client; none has one without an address."""
+    """Whether `host` is in any of the networks. False if `host` is not an IP address."""
     try:
         address = client_address(host)
     except ValueError:

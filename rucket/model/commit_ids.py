@@ -1,11 +1,11 @@
-"""Rules that ids of commands carry, so that neither rows nor messages need a field for them.
+"""Flags encoded in commit IDs, so that rows and messages need no extra fields for them.
 
-Half of the id of a command that isn't replicated is random, and half follows from that. The version
-that the command makes has the same id. Replicas are such, for they must not come back, and what a
-lifecycle rule deletes, for each bucket has rules of its own.
+A command that must not be replicated has an ID whose second half is a hash of the random first
+half. The object version that the command creates has the same ID. Such IDs mark replicas, which
+must not be replicated back, and lifecycle deletions, because each bucket has its own rules.
 
-Where regions hold the same objects, ids begin with a rank of the region that made them. Of two
-versions with the same stamp the lesser id wins.
+With multi-region replication, an ID starts with the rank of the region that created it. If two
+versions have the same HLC timestamp, the smaller ID wins.
 """
 
 from __future__ import annotations
@@ -22,24 +22,24 @@ _RANKS_MAX: Final = 16
 
 
 def unreplicated_id(commit_id: bytes) -> bytes:
-    """The id that a command gets in place of a random one, for replication to pass over it."""
+    """Converts a random commit ID into an ID that replication skips."""
     start = commit_id[:_RANDOM_SIZE_BYTES]
     return start + _mark(start)
 
 
 def is_unreplicated_id(commit_id: bytes) -> bool:
-    """Whether replication passes over a command, or a version."""
+    """Whether replication skips the command or version with this ID."""
     start = commit_id[:_RANDOM_SIZE_BYTES]
     return commit_id[_RANDOM_SIZE_BYTES:] == _mark(start)
 
 
 def rank_of(region: str, regions: Iterable[str]) -> int:
-    """The rank of a region among all: the last name has the lowest, and wins."""
+    """Returns the rank of a region. The name that sorts last has the lowest rank and wins ties."""
     return _RANKS_MAX - 1 - sorted(regions).index(region)
 
 
 def ranked_id(commit_id: bytes, rank: int) -> bytes:
-    """The id that a command gets in place of a random one, in a region of this rank."""
+    """Encodes a region's rank in the first four bits of a random commit ID."""
     return bytes([rank << 4 | commit_id[0] & 0x0F]) + commit_id[1:]
 
 

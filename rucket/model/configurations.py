@@ -1,11 +1,12 @@
-"""The configurations of a bucket, as values: `BucketInfo.configurations` has them by name.
+"""Typed bucket configurations, which `BucketInfo.configurations` stores by name.
 
-Each value has the shape and the names of S3's XML (`rucket.wire.xml.configurations` reads and
-writes it): a field is an element, a tuple elements that repeat. Stored are one byte of
-format_version and MessagePack with those names, so that fields can be added anywhere. Two
-configurations are documents as the client sent them: the policy (JSON, which S3 returns to the
-byte) and ``encryption`` (XML). Parsed ones are remembered by their bytes. Source: S3 API Reference,
-the data types of these names.
+Each type mirrors the structure and names of the S3 XML (see `rucket.wire.xml.configurations`). A
+field is an element, and a tuple is a repeated element. The stored form is a format_version byte
+followed by MessagePack with field names, so fields can be added in any position.
+
+Two configurations are stored exactly as the client sent them: the policy (JSON, which S3 returns
+byte for byte) and ``encryption`` (XML). Decoded configurations are cached by their stored bytes.
+Source: the data types of the same names in the S3 API Reference.
 """
 
 from __future__ import annotations
@@ -37,15 +38,15 @@ _REMEMBERED_MAX = 1024
 _encoder = msgspec.msgpack.Encoder()
 
 Number = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
-"""A number that can be stored."""
+"""An integer that fits in a signed 64-bit field."""
 
 
 class Configuration(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"):
-    """Base of all values with a form in XML."""
+    """Base class of all values that have an XML representation."""
 
     @property
     def xml_attributes(self) -> str:
-        """The attributes of its element."""
+        """The attributes of this value's XML element."""
         return ""
 
 
@@ -53,7 +54,7 @@ T = TypeVar("T", bound=Configuration)
 
 
 class PublicAccessBlock(Configuration, frozen=True):
-    """The switches that keep a bucket from being public."""
+    """The settings that block public access to a bucket."""
 
     block_public_acls: bool = False
     ignore_public_acls: bool = False
@@ -62,13 +63,13 @@ class PublicAccessBlock(Configuration, frozen=True):
 
 
 class OwnershipRule(Configuration, frozen=True):
-    """The ownership of a bucket's new objects; under ``BucketOwnerEnforced`` there are no ACLs."""
+    """Sets the owner of new objects in a bucket. ``BucketOwnerEnforced`` disables ACLs."""
 
     object_ownership: Literal["BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"]
 
 
 class OwnershipControls(Configuration, frozen=True):
-    """S3 takes one rule."""
+    """A bucket's ownership controls. S3 accepts exactly one rule."""
 
     rule: tuple[OwnershipRule, ...]
 
@@ -81,19 +82,19 @@ class Tag(Configuration, frozen=True):
 
 
 class TagSet(Configuration, frozen=True):
-    """Tags, in order."""
+    """An ordered list of tags."""
 
     tag: tuple[Tag, ...] = ()
 
 
 class Tagging(Configuration, frozen=True):
-    """The tags of a bucket or an object; no set is an empty one."""
+    """The tags of a bucket or an object. A missing tag set is treated as empty."""
 
     tag_set: TagSet = TagSet()
 
 
 class CorsRule(Configuration, frozen=True):
-    """Which pages of other origins may send which requests."""
+    """Specifies the cross-origin requests that are allowed from a set of origins."""
 
     id: str | None = msgspec.field(default=None, name="ID")
     allowed_header: tuple[str, ...] = ()
@@ -104,13 +105,13 @@ class CorsRule(Configuration, frozen=True):
 
 
 class CorsConfiguration(Configuration, frozen=True):
-    """The first rule that fits a request counts."""
+    """A bucket's CORS rules. The first rule that matches a request applies."""
 
     cors_rule: tuple[CorsRule, ...] = msgspec.field(default=(), name="CORSRule")
 
 
 class DefaultRetention(Configuration, frozen=True):
-    """How long new versions are locked; in days or in years."""
+    """The default retention period of new versions, in either days or years."""
 
     mode: Literal["GOVERNANCE", "COMPLIANCE"]
     days: Number | None = None
@@ -124,22 +125,24 @@ class ObjectLockRule(Configuration, frozen=True):
 
 
 class ObjectLockConfiguration(Configuration, frozen=True):
-    """Says that the versions of a bucket can be locked."""
+    """Enables Object Lock on a bucket."""
 
     object_lock_enabled: Literal["Enabled"] = "Enabled"
     rule: ObjectLockRule | None = None
 
 
 class RequestedObjectLock(ObjectLockConfiguration, frozen=True, kw_only=True):
-    """The same as a request has it: nobody locks a bucket, or takes its default retention away,
-    without saying what they are about.
+    """An Object Lock configuration as sent in a request.
+
+    `object_lock_enabled` is required here, so that an empty document cannot enable Object Lock or
+    remove the default retention by accident.
     """
 
     object_lock_enabled: Literal["Enabled"]
 
 
 class LifecycleExpiration(Configuration, frozen=True):
-    """When current versions go: after days, at a date, or markers with nothing behind them."""
+    """Expires current versions by age or date, or removes delete markers with no older versions."""
 
     date: str | None = None
     days: Number | None = None
@@ -147,7 +150,7 @@ class LifecycleExpiration(Configuration, frozen=True):
 
 
 class LifecycleAnd(Configuration, frozen=True):
-    """All of these."""
+    """A set of filter conditions that must all match."""
 
     prefix: str | None = None
     tag: tuple[Tag, ...] = ()
@@ -156,8 +159,10 @@ class LifecycleAnd(Configuration, frozen=True):
 
 
 class LifecycleFilter(Configuration, frozen=True):
-    """Which objects a rule is about: all of these have to hold. S3 documents one, or several in
-    ``And``; clients for other servers send several without.
+    """Selects the objects that a lifecycle rule applies to. All conditions must match.
+
+    S3 documents a single condition, or several inside ``And``. Clients written for other servers
+    send several conditions without ``And``.
     """
 
     prefix: str | None = None
@@ -168,7 +173,7 @@ class LifecycleFilter(Configuration, frozen=True):
 
 
 class Transition(Configuration, frozen=True, kw_only=True):
-    """When current versions change their storage class."""
+    """Specifies when current versions move to another storage class."""
 
     date: str | None = None
     days: Number | None = None
@@ -176,7 +181,7 @@ class Transition(Configuration, frozen=True, kw_only=True):
 
 
 class NoncurrentVersionTransition(Configuration, frozen=True, kw_only=True):
-    """When noncurrent versions change their storage class."""
+    """Specifies when noncurrent versions move to another storage class."""
 
     noncurrent_days: Number | None = None
     storage_class: str
@@ -184,20 +189,20 @@ class NoncurrentVersionTransition(Configuration, frozen=True, kw_only=True):
 
 
 class NoncurrentVersionExpiration(Configuration, frozen=True):
-    """When noncurrent versions go; so many newer ones stay."""
+    """Specifies when noncurrent versions expire, and how many of the newest are retained."""
 
     noncurrent_days: Number | None = None
     newer_noncurrent_versions: Number | None = None
 
 
 class AbortIncompleteMultipartUpload(Configuration, frozen=True):
-    """When uploads that nobody has completed go."""
+    """Specifies when incomplete multipart uploads are aborted."""
 
     days_after_initiation: Number
 
 
 class LifecycleRule(Configuration, frozen=True, kw_only=True):
-    """The actions on some objects. `prefix` is the form of before there were filters."""
+    """Lifecycle actions for a set of objects. `prefix` is the legacy alternative to `filter`."""
 
     expiration: LifecycleExpiration | None = None
     id: str | None = msgspec.field(default=None, name="ID")
@@ -211,15 +216,17 @@ class LifecycleRule(Configuration, frozen=True, kw_only=True):
 
 
 class LifecycleConfiguration(Configuration, frozen=True):
-    """All rules count, each for itself."""
+    """A bucket's lifecycle rules. Each rule applies independently."""
 
     rule: tuple[LifecycleRule, ...]
 
 
 class StoredLifecycle(LifecycleConfiguration, frozen=True):
-    """The same as it is stored, with what requests and answers say of it in a header: from which
-    size on an object changes its class by a rule that names no size. Where earlier releases stored
-    none, all do.
+    """A lifecycle configuration as stored, with the default minimum object size for transitions.
+
+    Requests and responses carry the minimum size in a header. It applies to rules without a size
+    filter. Configurations stored by earlier releases have no minimum, so objects of any size
+    transition.
     """
 
     transition_default_minimum_object_size: (
@@ -228,33 +235,33 @@ class StoredLifecycle(LifecycleConfiguration, frozen=True):
 
 
 class IndexDocument(Configuration, frozen=True):
-    """The page for the address of a folder."""
+    """The page that is served for a directory URL."""
 
     suffix: str
 
 
 class ErrorDocument(Configuration, frozen=True):
-    """The page for a missing key."""
+    """The page that is served for a missing key."""
 
     key: str
 
 
 class RedirectAllRequestsTo(Configuration, frozen=True):
-    """Another website for every request."""
+    """Redirects every request to another host."""
 
     host_name: str
     protocol: str | None = None
 
 
 class RoutingCondition(Configuration, frozen=True):
-    """When a rule counts: both, where both are there."""
+    """The condition of a routing rule. If both fields are set, both must match."""
 
     http_error_code_returned_equals: Number | None = None
     key_prefix_equals: str | None = None
 
 
 class Redirect(Configuration, frozen=True):
-    """Where a request goes instead; what isn't said stays as it is."""
+    """The target of a redirect. Unset fields keep the values of the original request."""
 
     host_name: str | None = None
     http_redirect_code: Number | None = None
@@ -264,20 +271,20 @@ class Redirect(Configuration, frozen=True):
 
 
 class RoutingRule(Configuration, frozen=True, kw_only=True):
-    """A redirect, and when."""
+    """A redirect and the condition under which it applies."""
 
     condition: RoutingCondition | None = None
     redirect: Redirect
 
 
 class RoutingRules(Configuration, frozen=True):
-    """The first that fits counts."""
+    """A website's routing rules. The first matching rule applies."""
 
     routing_rule: tuple[RoutingRule, ...] = ()
 
 
 class WebsiteConfiguration(Configuration, frozen=True):
-    """How a bucket is shown to browsers."""
+    """A bucket's static website hosting configuration."""
 
     error_document: ErrorDocument | None = None
     index_document: IndexDocument | None = None
@@ -286,24 +293,24 @@ class WebsiteConfiguration(Configuration, frozen=True):
 
 
 class SimplePrefix(Configuration, frozen=True):
-    """Names of logs: the prefix, then the time."""
+    """The access log key format that consists of the prefix and the time."""
 
 
 class PartitionedPrefix(Configuration, frozen=True):
-    """Names of logs: the prefix, then account, region, bucket and day as folders."""
+    """The access log key format with folders for the account, region, bucket and day."""
 
     partition_date_source: Literal["EventTime", "DeliveryTime"] | None = None
 
 
 class TargetObjectKeyFormat(Configuration, frozen=True):
-    """One of the two."""
+    """The key format of access log objects: either simple or partitioned."""
 
     simple_prefix: SimplePrefix | None = None
     partitioned_prefix: PartitionedPrefix | None = None
 
 
 class Grantee(Configuration, frozen=True):
-    """A user, or a group."""
+    """The user or group that receives a grant."""
 
     id: str | None = msgspec.field(default=None, name="ID")
     display_name: str | None = None
@@ -318,20 +325,20 @@ class Grantee(Configuration, frozen=True):
 
 
 class TargetGrant(Configuration, frozen=True):
-    """A permission on the logs."""
+    """A permission on access log objects."""
 
     grantee: Grantee
     permission: Literal["FULL_CONTROL", "READ", "WRITE"]
 
 
 class TargetGrants(Configuration, frozen=True):
-    """The permissions of others on the logs."""
+    """The permissions that other users have on access log objects."""
 
     grant: tuple[TargetGrant, ...] = ()
 
 
 class LoggingEnabled(Configuration, frozen=True):
-    """Where the access log of a bucket goes."""
+    """The destination of a bucket's access log."""
 
     target_bucket: str
     target_prefix: str = ""
@@ -340,21 +347,22 @@ class LoggingEnabled(Configuration, frozen=True):
 
 
 class BucketLoggingStatus(Configuration, frozen=True):
-    """Empty for no log."""
+    """A bucket's access logging configuration. Empty if logging is disabled."""
 
     logging_enabled: LoggingEnabled | None = None
 
 
 class BucketPlacement(Configuration, frozen=True):
-    """How a bucket is to be read and written where several regions hold the same.
+    """Controls how a bucket is read and written under multi-region replication.
 
     Attributes:
-        home_region: where it is at home; empty for where it was made.
-        consistency: ``Local``: reads take what a node knows. ``Regional``: reads show all that was
-            answered in the region before. ``Global``: writes are answered once a majority of the
-            regions has them, too.
-        reads: ``Nearest``: by the region that is asked. ``LocalFirst``: what it lacks, by the home
-            region. ``Any``: what it lacks, by whichever has it. ``HomeRegion``: always by that one.
+        home_region: the bucket's home region. Empty means the region that created the bucket.
+        consistency: with ``Local``, reads use the node's local state. With ``Regional``, reads see
+            every write previously acknowledged in the region. With ``Global``, writes are also
+            acknowledged only after a majority of regions has stored them.
+        reads: with ``Nearest``, the region that receives a request serves it. If that region lacks
+            the object, ``LocalFirst`` forwards to the home region and ``Any`` forwards to any
+            region that has it. With ``HomeRegion``, the home region serves all reads.
     """
 
     home_region: str = ""
@@ -363,16 +371,16 @@ class BucketPlacement(Configuration, frozen=True):
 
 
 def encode_configuration(configuration: Configuration) -> bytes:
-    """The value as it is stored."""
+    """Encodes a configuration for storage."""
     return _PREFIX + _encoder.encode(configuration)
 
 
 def decode_configuration(kind: type[T], stored: bytes) -> T:
-    """The inverse of `encode_configuration`.
+    """Decodes the output of `encode_configuration`.
 
     Raises:
-        UnknownFormatError: a newer Rucket wrote it.
-        CorruptionError: it isn't what was written.
+        UnknownFormatError: a newer release wrote the value.
+        CorruptionError: the value is corrupt.
     """
     found: T = _decode(kind, stored)
     return found
@@ -390,6 +398,6 @@ def _decode(kind: type[T], stored: bytes) -> T:
 
 
 def find_configuration(bucket: BucketInfo, name: str, kind: type[T]) -> T | None:
-    """A bucket's configuration of this name; None if it has none."""
+    """Returns the bucket's configuration with this name, or None if it is not set."""
     stored = bucket.configurations.get(name)
     return None if stored is None else decode_configuration(kind, stored)

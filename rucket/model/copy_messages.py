@@ -1,25 +1,25 @@
-"""Messages between the nodes of a cluster about replicas of blobs, over HTTP. Pure.
+"""The HTTP messages that cluster nodes exchange about blob replicas. Performs no I/O.
 
 ::
 
-    PUT   /copies/ID       the blob, then its CRC32C        200 once it is durable
-    POST  /copies/batch    small blobs, and a CRC32C        200 once all are durable
-    GET   /copies/ID       ``range: bytes=FIRST-LAST``      206, and its CRC32C as `CRC_HEADER`
-    POST  /copies/sizes    ids                              each one's size (u64), or `LACKING`
-    POST  /copies/heads    ids                              for each, nil or its size and first
-                                                            bytes, as MessagePack
-    POST  /copies/delete   ids                              200 once none is here
-    GET   /copies/floor                                     where readers are (hlc, u64)
-    GET   /copies/work                                      what the node has to do yet (4 u64)
-    GET   /copies/report                                    the node's `NodeReport` (JSON)
-    GET   /copies/room                                      bytes in use, and in all (2 u64)
-    GET   /copies/log/NUMBER                                records of the log behind that one, as
-                                                            MessagePack; 404: they aren't here
-    GET   /copies/jobs                                      how its background jobs are (JSON)
-    GET   /copies                                           200: somebody is here
+    PUT   /copies/ID       the blob, then its CRC32C     200 once the blob is durable
+    POST  /copies/batch    small blobs and a CRC32C      200 once all blobs are durable
+    GET   /copies/ID       ``range: bytes=FIRST-LAST``   206, with the CRC32C in `CRC_HEADER`
+    POST  /copies/sizes    IDs                           each blob's size (u64), or `LACKING`
+    POST  /copies/heads    IDs                           each blob's size and first bytes, or
+                                                         nil (MessagePack)
+    POST  /copies/delete   IDs                           200 once the blobs are deleted
+    GET   /copies/floor                                  garbage collection watermark (HLC, u64)
+    GET   /copies/work                                   the node's repair backlog (4 u64)
+    GET   /copies/report                                 the node's `NodeReport` (JSON)
+    GET   /copies/room                                   used and total bytes (2 u64)
+    GET   /copies/log/NUMBER                             log records after NUMBER (MessagePack),
+                                                         or 404 if the node lacks them
+    GET   /copies/jobs                                   status of background jobs (JSON)
+    GET   /copies                                        200 (liveness probe)
 
-A batch has the id, the size (u32) and the bytes of each blob. Ids are 16 bytes, in paths as
-hexadecimal digits; a CRC32C is a u32. All numbers are big-endian.
+A batch contains the ID, size (u32) and bytes of each blob. IDs are 16 bytes and are hex-encoded in
+paths. A CRC32C is a u32. All integers are big-endian.
 """
 
 from __future__ import annotations
@@ -42,10 +42,10 @@ HEAD_SIZE_BYTES: Final = 80
 
 READ_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
 LOG_SIZE_BYTES_MAX: Final = 2 * 1024 * 1024
-"""So much an answer has of several records, which leaves room for what they are wrapped in."""
+"""The limit on the records in a multi-record response. It leaves space for their framing."""
 
 BATCH_SIZE_BYTES_MAX: Final = 16 * 1024 * 1024
-"""With all that belongs to it: so much a receiver has in memory."""
+"""The maximum batch size including overhead. The receiver holds the whole batch in memory."""
 
 CRC: Final = struct.Struct(">I")
 NUMBER: Final = struct.Struct(">Q")
@@ -55,15 +55,15 @@ LACKING: Final = 2**64 - 1
 
 _SIZE: Final = struct.Struct(">I")
 BATCH_COST_BYTES: Final = ID_SIZE_BYTES + _SIZE.size
-"""The overhead of a blob in a batch."""
+"""The per-blob overhead in a batch."""
 
 
 class MalformedMessageError(ValueError):
-    """A message that no member sends, or that was damaged on its way."""
+    """A message is invalid or was corrupted in transit."""
 
 
 def encode_batch(copies: Sequence[tuple[BlobId, bytes | bytearray | memoryview]]) -> bytes:
-    """The body of a request that brings these blobs."""
+    """Encodes blobs as the body of a batch request."""
     parts: list[bytes | bytearray | memoryview] = []
     crc = 0
     for blob_id, data in copies:
@@ -74,10 +74,10 @@ def encode_batch(copies: Sequence[tuple[BlobId, bytes | bytearray | memoryview]]
 
 
 def decode_batch(body: bytes | bytearray) -> list[tuple[BlobId, memoryview]]:
-    """The blobs that `encode_batch` made `body` of.
+    """Decodes the output of `encode_batch`.
 
     Raises:
-        MalformedMessageError: it didn't.
+        MalformedMessageError: the batch is truncated or fails its checksum.
     """
     view = memoryview(body)
     content, check = view[: -CRC.size], view[-CRC.size :]
@@ -98,10 +98,10 @@ def decode_batch(body: bytes | bytearray) -> list[tuple[BlobId, memoryview]]:
 
 
 def decode_ids(body: bytes | bytearray) -> list[BlobId]:
-    """The ids in a request.
+    """Decodes the blob IDs in a request body.
 
     Raises:
-        MalformedMessageError: there are none, too many, or half an id.
+        MalformedMessageError: the body is empty, has too many IDs, or ends in a partial ID.
     """
     if not body or len(body) % ID_SIZE_BYTES or len(body) > IDS_PER_REQUEST_MAX * ID_SIZE_BYTES:
         raise MalformedMessageError(
@@ -113,15 +113,15 @@ def decode_ids(body: bytes | bytearray) -> list[BlobId]:
 
 
 def encode_sizes(sizes: Sequence[int | None]) -> bytes:
-    """The answer that says how large blobs are; None for one that isn't there."""
+    """Encodes the response to a size request. None denotes a missing blob."""
     return b"".join(NUMBER.pack(LACKING if size is None else size) for size in sizes)
 
 
 def decode_sizes(body: bytes, count: int) -> list[int | None]:
-    """The sizes in the answer to a question about `count` blobs.
+    """Decodes the response to a size request for `count` blobs.
 
     Raises:
-        MalformedMessageError: those are not so many.
+        MalformedMessageError: the response does not contain exactly `count` sizes.
     """
     if len(body) != count * NUMBER.size:
         raise MalformedMessageError(f"{len(body)} bytes aren't the sizes of {count} blobs")

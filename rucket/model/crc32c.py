@@ -1,6 +1,6 @@
-"""CRC32C, the check of everything Rucket writes. Source: RFC 3720, appendix B.4.
+"""CRC32C, the checksum on all data that Rucket writes. Source: RFC 3720, appendix B.4.
 
-14 µs for a MiB: awscrt uses the processor's own instructions.
+awscrt uses hardware CRC instructions and takes 14 µs per MiB.
 """
 
 from __future__ import annotations
@@ -15,4 +15,4 @@ class _Crc32c(Protocol):
 
 
 crc32c: _Crc32c = awscrt.checksums.crc32c
-"""The check of `data`, or of what `previous` is the check of followed by `data`."""
+"""Computes the CRC32C of `data`. Pass an earlier result as `previous` to continue a checksum."""

@@ -1,24 +1,25 @@
-"""Dates in documents that are kept as they came."""
+"""Parses the dates in documents that are stored verbatim."""
 
 from __future__ import annotations
 
 import re
 from datetime import UTC, datetime, timedelta
 
-# Python takes any character between the date and the time.
+# datetime.fromisoformat would accept any character between the date and the time.
 _SHAPE = re.compile(r"[0-9-]+(T[0-9:.,]+(Z|[+-][0-9:]+)?)?")
 
 LATEST_MS = 253_402_300_799_999
-"""The last moment that a date can say."""
+"""The latest representable time, at the end of the year 9999."""
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MILLISECOND = timedelta(milliseconds=1)
 
 
 def parse_iso8601(text: str) -> int | None:
-    """Milliseconds since the Unix epoch, from a date or a date and time; None for anything else,
-    and for what no date of UTC can say, which ends with the year 9999. Without a time zone it is
-    UTC.
+    """Parses an ISO 8601 date or timestamp into milliseconds since the Unix epoch.
+
+    The time zone defaults to UTC. Returns None if the string is invalid or the UTC time is out of
+    range, for example after the year 9999.
     """
     text = text.strip()
     if _SHAPE.fullmatch(text) is None:

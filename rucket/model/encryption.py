@@ -1,9 +1,10 @@
-"""How an encrypted object says that it is, and where its bytes are: pure, and without any key.
+"""The metadata and chunk layout of encrypted objects. Handles no keys and performs no I/O.
 
-An encrypted body is a **stream** of chunks. A chunk is `chunk_size_bytes` on disk, the last one
-maybe shorter: ciphertext as long as the plaintext, then a tag. Even an empty body has one chunk, so
-that nothing can be cut down to nothing unseen. The object's row has an `EncryptionRecord`; who has
-the master key gets the data key out of it (`rucket.service.encryption`).
+An encrypted body is a **stream** of chunks. Each chunk takes `chunk_size_bytes` on disk, except
+that the last chunk may be shorter. A chunk is ciphertext of the same length as the plaintext,
+followed by an authentication tag. An empty body still has one chunk, so that truncation to zero
+bytes is detected. The object's row holds an `EncryptionRecord`, from which
+`rucket.service.encryption` unwraps the data key with the master key.
 """
 
 from __future__ import annotations
@@ -25,26 +26,26 @@ TAG_SIZE_BYTES: Final = 16
 _PREFIX = bytes([ENCRYPTION_FORMAT_VERSION])
 
 KeyId = Annotated[bytes, msgspec.Meta(min_length=8, max_length=8)]
-"""Names a master key. It follows from the key, so that no two keys ever share one."""
+"""Identifies a master key. The ID is derived from the key, so different keys have different IDs."""
 
 _WrappedKey = Annotated[bytes, msgspec.Meta(min_length=60, max_length=60)]
 _ChunkSize = Annotated[int, msgspec.Meta(ge=4096, le=1024 * 1024)]
 
 
 class EncryptionRecord(Record, frozen=True):
-    """The keys and parameters that an object is read with, besides the master key.
+    """The wrapped data key and the parameters needed to decrypt an object.
 
     Attributes:
-        key_id: the master key that the data key is wrapped under.
-        object_id: the object's UUID: chosen with the data key, kept by whoever shares its blobs.
-        wrapped_key: nonce (12 bytes), then data key (32) and tag (16) by AES-256-GCM.
-        chunk_size_bytes: of a chunk with its tag; a power of two.
-        method: whose the master key is: one of `SSE_S3`, `SSE_KMS`, `SSE_C`.
-        kms_key_id: for SSE-KMS, the key of the key service that has sealed the master key.
-        sealed_key: for SSE-KMS, the master key as the key service has sealed it.
-        context: for SSE-KMS, what the client has bound it to.
-        has_bucket_key: for SSE-KMS, whether the client was told of a bucket key.
-        kms_key_arn: for SSE-KMS, the ARN that the client named the key by; empty for a bare name.
+        key_id: the master key that wraps the data key.
+        object_id: a UUID generated with the data key. Objects that share blobs keep the same UUID.
+        wrapped_key: the AES-256-GCM nonce (12 bytes), encrypted data key (32) and tag (16).
+        chunk_size_bytes: the size of a chunk including its tag. Always a power of two.
+        method: the source of the master key: `SSE_S3`, `SSE_KMS` or `SSE_C`.
+        kms_key_id: for SSE-KMS, the KMS key that encrypted the master key.
+        sealed_key: for SSE-KMS, the master key as encrypted by the KMS.
+        context: for SSE-KMS, the client's encryption context.
+        has_bucket_key: for SSE-KMS, whether the response reported a bucket key.
+        kms_key_arn: for SSE-KMS, the key ARN that the client gave. Empty if it gave a bare name.
     """
 
     key_id: KeyId
@@ -60,29 +61,29 @@ class EncryptionRecord(Record, frozen=True):
 
 
 SSE_S3: Final = ""
-"""The key is the server's own."""
+"""The server manages the master key."""
 
 SSE_KMS: Final = "aws:kms"
-"""The key is sealed by a key service."""
+"""The master key is encrypted by a KMS."""
 
 SSE_C: Final = "customer"
-"""The key is the client's, who sends it with every request; nothing of it is kept."""
+"""The client sends the key with every request, and the server never stores it."""
 
 _encoder = msgspec.msgpack.Encoder()
 _decoder: msgspec.msgpack.Decoder[EncryptionRecord] = msgspec.msgpack.Decoder(EncryptionRecord)
 
 
 def encode_encryption_record(record: EncryptionRecord) -> bytes:
-    """One byte of format_version, then the record as MessagePack."""
+    """Encodes a record as a format_version byte followed by MessagePack."""
     return _PREFIX + _encoder.encode(record)
 
 
 def decode_encryption_record(encoded: bytes) -> EncryptionRecord:
-    """The inverse of `encode_encryption_record`.
+    """Decodes the output of `encode_encryption_record`.
 
     Raises:
-        UnknownFormatError: a newer Rucket wrote it.
-        CorruptionError: it isn't what was written.
+        UnknownFormatError: a newer release wrote the record.
+        CorruptionError: the record is corrupt.
     """
     if encoded[:1] != _PREFIX:
         found = encoded[0] if encoded else 0
@@ -98,15 +99,17 @@ def decode_encryption_record(encoded: bytes) -> EncryptionRecord:
 
 
 def hides_content(encoded: bytes | None) -> bool:
-    """Whether an object with this record is to show nothing of its bytes to who lacks its key, not
-    even their MD5: who may list could find out by it which known file it is.
+    """Whether the object's content, including its MD5, must be hidden from clients without the key.
+
+    The MD5 would let anyone who can list the bucket identify a known file.
     """
     return encoded is not None and decode_encryption_record(encoded).method != SSE_S3
 
 
 def streams_of(metadata: ObjectMetadata) -> tuple[Stream, ...]:
-    """The streams that an encrypted object consists of, in order: one for each part that its bytes
-    were uploaded in, or one, without an id, for all.
+    """Returns the streams of an encrypted object in order.
+
+    A multipart object has a stream per part. Other objects have a single stream without an ID.
     """
     if metadata.streams:
         return metadata.streams
@@ -116,17 +119,19 @@ def streams_of(metadata: ObjectMetadata) -> tuple[Stream, ...]:
 
 
 def chunk_count(plain_size_bytes: int, chunk_size_bytes: int) -> int:
-    """How many chunks a body of this size becomes; at least one."""
+    """Returns the number of chunks for a body of this size, which is at least 1."""
     return max(1, -(-plain_size_bytes // (chunk_size_bytes - TAG_SIZE_BYTES)))
 
 
 def stream_size_bytes(plain_size_bytes: int, chunk_size_bytes: int) -> int:
-    """How long the stream of a body of this size is."""
+    """Returns the encrypted size of a body."""
     return plain_size_bytes + TAG_SIZE_BYTES * chunk_count(plain_size_bytes, chunk_size_bytes)
 
 
 def plain_size_bytes(stream_size: int, chunk_size_bytes: int) -> int | None:
-    """How long the body of a stream of this size is; None if no stream has that size."""
+    """Returns the plaintext size of a stream, or None if `stream_size` is not a valid stream
+    size.
+    """
     plain = stream_size - TAG_SIZE_BYTES * -(-stream_size // chunk_size_bytes)
     if plain < 0 or stream_size_bytes(plain, chunk_size_bytes) != stream_size:
         return None

@@ -1,4 +1,4 @@
-"""Replicated entities as values: the same record is a row, part of a command and a message."""
+"""The record types for replicated entities, shared by index rows, commands and messages."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ import msgspec
 from rucket.model.records import Hlc, Record
 
 KindNumber = Annotated[int, msgspec.Meta(ge=0, lt=1 << 16)]
-"""The number of a kind of entity. It is a u16 in the keys of rows."""
+"""Identifies a kind of entity. Stored as a u16 in row keys."""
 
 
 class EntityKey(Record, frozen=True):
     """Identifies an entity.
 
     Attributes:
-        owner: the id of whatever the entity belongs to, such as a user.
-        name: distinguishes entities of one kind and owner. Empty if there is only one.
+        owner: the ID of the entity's owner, such as a user.
+        name: distinguishes entities with the same kind and owner. Empty for a singleton.
     """
 
     kind: KindNumber

@@ -1,34 +1,34 @@
-"""Every error that Rucket raises on purpose, and who has to act on it.
+"""The hierarchy of errors that Rucket raises deliberately.
 
 ::
 
     RucketError
-    ├── S3Error                  the client's to mend; one class per S3 error code
+    ├── S3Error                  returned to the client, with a class per S3 error code
     │   ├── AccessDenied, NoSuchKey, …
     │   └── …
-    └── OperatingError           the operator's to mend; says what to do
-        ├── ConfigurationError   a setting is wrong: named, with the mend
-        ├── DataDirectoryError   the data directory can't be used as it is
-        ├── CorruptionError      bytes on disk aren't what was written
-        │   └── CorruptRowError  those of one row, whose key is known
-        ├── UnknownFormatError   written by a newer Rucket
-        │   └── OutdatedFormatError  by one so old that its format isn't read any more
-        ├── LogPositionLostError what a consumer of the log would read next is gone
-        ├── DeliveryFailedError  events weren't taken
-        ├── BackupTargetError    where backups go doesn't answer, refuses, or isn't fit for them
-        ├── EncryptionKeyError   a master key that is needed isn't configured
-        ├── KeyServiceUnavailableError  it doesn't answer, or can't: passing, for a client
-        ├── StorageFullError     no room left
-        ├── DeviceError          the device refused a read or a write
-        │   └── DeviceUnavailableError   it is lost, or no device takes blobs: passing, for a client
-        │       ├── DeviceHangsError     it doesn't answer, and wasn't asked any more
-        │       └── WriteQuorumError     too few nodes take a blob
-        ├── OverloadedError      more waits than may; nothing happened, try again later
-        ├── LogFailedError       the log could not be made durable; the node must stop
-        └── CommitUnknownError   the node went away; the command may or may not have happened
+    └── OperatingError           needs the operator, and the message explains the fix
+        ├── ConfigurationError   a setting is invalid
+        ├── DataDirectoryError   the data directory is unusable
+        ├── CorruptionError      stored data is corrupt
+        │   └── CorruptRowError  an index row with a known key is corrupt
+        ├── UnknownFormatError   a newer release wrote the data
+        │   └── OutdatedFormatError  the format is no longer supported
+        ├── LogPositionLostError a consumer's next log record has been discarded
+        ├── DeliveryFailedError  events were not delivered
+        ├── BackupTargetError    the backup target is unreachable or unusable
+        ├── EncryptionKeyError   a required master key is not configured
+        ├── KeyServiceUnavailableError  the KMS is unavailable (clients can retry)
+        ├── StorageFullError     a device is out of space
+        ├── DeviceError          a read or write failed
+        │   └── DeviceUnavailableError   no usable device (clients can retry)
+        │       ├── DeviceHangsError     the device is unresponsive, so no I/O was attempted
+        │       └── WriteQuorumError     too few nodes accepted a blob
+        ├── OverloadedError      a queue is full and the request was not executed
+        ├── LogFailedError       the log could not be made durable, so the node must stop
+        └── CommitUnknownError   the command may or may not have been committed
 
-An ``S3Error`` knows nothing of HTTP: ``rucket.wire.s3.protocol.error_document`` holds the one table
-from class to status and message. Source: the S3 API Reference, "Error responses".
+An ``S3Error`` is independent of HTTP. ``rucket.wire.s3.protocol.error_document`` maps each class to
+a status code and a message. Source: S3 API Reference, "Error responses".
 """
 
 from __future__ import annotations
@@ -38,29 +38,29 @@ from typing import ClassVar
 
 
 class RucketError(Exception):
-    """The root of everything raised on purpose."""
+    """Base class of all errors that Rucket raises deliberately."""
 
 
 _S3_ERRORS: dict[str, type[S3Error]] = {}
 
 
 def s3_error_by_code(code: str) -> type[S3Error]:
-    """The class of an S3 error code; KeyError for a code that no class has."""
+    """Returns the class for an S3 error code. Raises KeyError for an unknown code."""
     return _S3_ERRORS[code]
 
 
 class S3Error(RucketError):
-    """An answer the client gets as an S3 error document.
+    """An error that is returned to the client as an S3 error document.
 
     Args:
-        message: replaces the standard message of the code where more can be said.
-        details: extra elements of the error document, by their S3 names
-            (``BucketName``, ``Key``, ``ArgumentName`` …).
+        message: a more specific replacement for the code's standard message.
+        details: extra elements of the error document, by their S3 names (``BucketName``, ``Key``,
+            ``ArgumentName`` …).
 
     Attributes:
-        delete_marker_id: the version id of the delete marker that stands where an object was asked
-            for.
-        delete_marker_ms: when that was made; None where S3 doesn't say.
+        delete_marker_id: the version ID of the delete marker found in place of the requested
+            object.
+        delete_marker_ms: the marker's creation time, or None if S3 omits it from the response.
     """
 
     code: ClassVar[str] = ""
@@ -195,7 +195,7 @@ class InvalidURI(S3Error): ...
 
 
 class KMSNotFoundException(S3Error):
-    """There is no such key."""
+    """The KMS key does not exist."""
 
     code = "KMS.NotFoundException"
 
@@ -314,7 +314,7 @@ class ReplicationConfigurationNotFoundError(S3Error): ...
 class ServerSideEncryptionConfigurationNotFoundError(S3Error): ...
 
 
-# --- of the admin API
+# --- Admin API errors
 class NoSuchNode(S3Error): ...
 
 
@@ -336,7 +336,7 @@ class UserOwnsBuckets(S3Error): ...
 class UserFromConfig(S3Error): ...
 
 
-# --- of the IAM API
+# --- IAM API errors
 class NoSuchEntity(S3Error): ...
 
 
@@ -367,9 +367,9 @@ class InvalidClientTokenId(S3Error): ...
 class MissingAuthenticationToken(S3Error): ...
 
 
-# --- for operators
+# --- Operator errors
 class OperatingError(RucketError):
-    """Something an operator has to mend; the message says what to do."""
+    """A problem that an operator must fix. The message explains how."""
 
 
 class ConfigurationError(OperatingError):
@@ -377,11 +377,11 @@ class ConfigurationError(OperatingError):
 
 
 class DataDirectoryError(OperatingError):
-    """The data directory is in use, not ours, or not writable."""
+    """The data directory is in use, is not a Rucket data directory, or is not writable."""
 
 
 class CorruptionError(OperatingError):
-    """Bytes read back aren't the bytes written: nothing of them may be served."""
+    """Data read from storage differs from the data written and must not be served."""
 
     def __init__(self, what: str, detail: str) -> None:
         super().__init__(f"{what} is corrupt: {detail}")
@@ -390,10 +390,10 @@ class CorruptionError(OperatingError):
 
 
 class CorruptRowError(CorruptionError):
-    """A row of the index isn't what was written; the rows after it can still be read.
+    """An index row is corrupt. Subsequent rows can still be read.
 
     Args:
-        key: the row's key, as far as it can be trusted.
+        key: the row's key, which may itself be corrupt.
     """
 
     def __init__(self, table: str, key: bytes, detail: str) -> None:
@@ -402,7 +402,9 @@ class CorruptRowError(CorruptionError):
 
 
 class UnknownFormatError(OperatingError):
-    """A newer Rucket wrote a file or message: it has something this one doesn't know."""
+    """A file or message was written by a newer release in a format that this release cannot
+    read.
+    """
 
     def __init__(self, what: str, found: int, known: int, number: str = "format_version") -> None:
         super().__init__(
@@ -414,10 +416,10 @@ class UnknownFormatError(OperatingError):
 
 
 class OutdatedFormatError(UnknownFormatError):
-    """An older Rucket wrote a file or message, in a format that isn't read any more.
+    """A file or message was written by an older release in a format that is no longer supported.
 
     Args:
-        oldest: the first one that is read here.
+        oldest: the oldest format version that this release reads.
     """
 
     def __init__(self, what: str, found: int, oldest: int) -> None:
@@ -431,11 +433,11 @@ class OutdatedFormatError(UnknownFormatError):
 
 
 class LogPositionLostError(OperatingError):
-    """The next entry for a consumer of the log is no longer there.
+    """The next record that a log consumer needs has been discarded.
 
     Args:
-        after: the last record it has read.
-        first_sequence_number: of the oldest record that it can still read.
+        after: the last record that the consumer has read.
+        first_sequence_number: the oldest record that is still available.
     """
 
     def __init__(self, after: int, first_sequence_number: int) -> None:
@@ -448,18 +450,18 @@ class LogPositionLostError(OperatingError):
 
 
 class DeliveryFailedError(OperatingError):
-    """A receiver of events didn't take them, or it isn't known whether it did."""
+    """An event receiver rejected a delivery, or the outcome of the delivery is unknown."""
 
 
 class BackupTargetError(OperatingError):
-    """Where backups go doesn't answer, refuses, or isn't fit for them."""
+    """The backup target is unreachable, rejects requests, or is unsuitable for backups."""
 
 
 class EncryptionKeyError(OperatingError):
-    """Stored data is encrypted under a master key that isn't configured.
+    """Stored data is encrypted under a master key that is not configured.
 
     Args:
-        key_id: of the master key, hexadecimal digits.
+        key_id: the ID of the master key, in hexadecimal.
     """
 
     def __init__(self, key_id: str) -> None:
@@ -471,11 +473,11 @@ class EncryptionKeyError(OperatingError):
 
 
 class KeyServiceUnavailableError(OperatingError):
-    """The key service of SSE-KMS doesn't answer, or can't. What isn't under its keys goes on."""
+    """The KMS is unreachable or failing. Requests that do not need KMS keys are unaffected."""
 
 
 class StorageFullError(OperatingError):
-    """No space is left; reads go on, writes are refused until space returns."""
+    """A device is out of space. Reads continue, and writes fail until space is freed."""
 
 
 _EXHAUSTED = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EINTR})
@@ -486,26 +488,26 @@ class DeviceError(OperatingError):
 
     @property
     def is_exhaustion(self) -> bool:
-        """Whether the process, or the whole system, had no descriptor or memory left for it: that
-        passes, and says nothing about the device.
+        """Whether the process or system ran out of file descriptors or memory. This is a transient
+        error and does not indicate a device fault.
         """
         return isinstance(self.__cause__, OSError) and self.__cause__.errno in _EXHAUSTED
 
 
 class DeviceUnavailableError(DeviceError):
-    """A device that blobs are on is lost, or no device takes any; what needs none goes on."""
+    """A blob device is lost, or no device accepts blobs. Other requests are unaffected."""
 
 
 class DeviceHangsError(DeviceUnavailableError):
-    """A device hasn't answered for long, so that it wasn't even asked."""
+    """A device has been unresponsive for a long time, so the operation was not attempted."""
 
 
 class WriteQuorumError(DeviceUnavailableError):
-    """Too few nodes take the replicas or fragments of a blob. Nothing of it is kept.
+    """Too few nodes accepted the replicas or fragments of a blob. The blob is discarded.
 
     Args:
-        needed_count: nodes that have to take it.
-        node_count: nodes that it belongs on.
+        needed_count: the write quorum.
+        node_count: the number of nodes that should store the blob.
     """
 
     def __init__(self, needed_count: int, node_count: int) -> None:
@@ -513,26 +515,26 @@ class WriteQuorumError(DeviceUnavailableError):
 
 
 class OverloadedError(OperatingError):
-    """More commands wait than may wait. This one wasn't taken; the client tries again later."""
+    """Too many commands are queued. The command was not accepted, and the client should retry."""
 
 
 class MajorityLostError(OperatingError):
-    """A majority of the cluster's voters can't be reached. Nothing happened."""
+    """A majority of the cluster's voters is unreachable. The operation had no effect."""
 
 
 class RegionUnreachableError(OperatingError):
-    """Another region that holds the same objects doesn't answer. What it is to get is kept."""
+    """A peer region is unreachable. Changes for that region are retained."""
 
 
 class RegionRefusesError(OperatingError):
-    """Another region answers, but doesn't take what it is told; the message has its reason."""
+    """A peer region rejected a request. The message contains the region's reason."""
 
 
 class LogFailedError(OperatingError):
-    """The log could not be made durable. What it holds is unknown until it is read again:
-    the node stops and recovers.
+    """The log could not be made durable. Its contents are unknown until it is read again, so the
+    node stops and recovers.
     """
 
 
 class CommitUnknownError(OperatingError):
-    """The node went away before it answered: the command may or may not have been committed."""
+    """The node did not respond, so the command may or may not have been committed."""

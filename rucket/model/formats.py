@@ -1,6 +1,6 @@
-"""Which versions of a format are read: those since the oldest that was released.
+"""Errors for unsupported format versions. Rucket reads every version that has been released.
 
-`docs/on_disk_format.md` says how each format grows.
+`docs/on_disk_format.md` describes how each format evolves.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def unknown_format(what: str, found: int, known: Collection[int]) -> UnknownFormatError:
-    """Why something can't be read whose format_version is none of those that are known."""
+    """Returns the error for a format_version that is older or newer than all known versions."""
     if found < min(known):
         return OutdatedFormatError(what, found, min(known))
     return UnknownFormatError(what, found, max(known))

@@ -1,8 +1,9 @@
-"""How well a node is, by how regularly it answers. Pure.
+"""A φ accrual failure detector that derives a node's health from its heartbeats. Performs no I/O.
 
-The longer an answer is overdue, measured by how answers came so far, the surer it is that none
-comes: φ = 1 says one in ten, 8 one in a hundred million. A node that answers, but slowly, is half
-dead: what can, goes elsewhere. One that comes and goes is trusted later each time.
+φ grows as a heartbeat becomes overdue relative to the intervals observed so far. At φ = 1 the
+chance that the heartbeat still arrives is 1 in 10, and at φ = 8 it is 1 in 100 million. A node that
+responds slowly is degraded, and traffic avoids it if possible. A flapping node has a longer
+probation period after each failure.
 
 Source: Hayashibara et al., "The φ Accrual Failure Detector" (2004), with a normal distribution.
 """
@@ -19,7 +20,7 @@ HEARTBEAT_S: Final = 1.0
 FAILED_PHI: Final = 8.0
 WARNING_PHI: Final = 3.0
 SLOW_S: Final = 0.5
-"""A node whose answers take so long, half of them, has trouble."""
+"""A node whose median heartbeat latency exceeds this value is considered slow."""
 
 _SAMPLES_MAX: Final = 100
 _DEVIATION_MIN_S: Final = 0.2
@@ -31,21 +32,24 @@ _FORGIVEN_AFTER_S: Final = 30 * 60.0
 
 @enum.unique
 class Health(enum.StrEnum):
-    """How well a node is."""
+    """The health of a node."""
 
     HEALTHY = "healthy"
     WARNING = "warning"
-    """It answers slowly or late, or hasn't been back for long: others are better."""
+    """The node is slow, is late with a heartbeat, or has only just recovered. Prefer other
+    nodes.
+    """
 
     FAILED = "failed"
 
 
 class Heartbeats:
-    """The answers of a node, for any thread. How well it is, is asked for every blob: what follows
-    from its answers is worked out when one comes.
+    """Tracks the heartbeats of a node. Thread-safe.
+
+    Health is queried for every blob, so the statistics are computed when a heartbeat arrives.
 
     Args:
-        now_s: when it is looked at for the first time: as if it had answered then.
+        now_s: the time at which monitoring starts. It counts as the first heartbeat.
     """
 
     def __init__(self, now_s: float) -> None:
@@ -59,7 +63,7 @@ class Heartbeats:
         self._returned_s = -math.inf
 
     def heard(self, now_s: float, latency_s: float) -> None:
-        """Notes an answer, and how long it took."""
+        """Records a heartbeat response and its latency."""
         if self.phi(now_s) >= FAILED_PHI or self._has_failed:
             if now_s - self._returned_s > _FORGIVEN_AFTER_S:
                 self._failure_count = 0
@@ -68,7 +72,7 @@ class Heartbeats:
             self._returned_s = now_s
         else:
             self._intervals_s.append(now_s - self._last_s)
-            intervals_s = tuple(self._intervals_s)  # others may be noting an answer, too
+            intervals_s = tuple(self._intervals_s)  # other threads may append concurrently
             mean_s = statistics.fmean(intervals_s)
             deviation_s = statistics.pstdev(intervals_s, mean_s)
             self._usual_s = mean_s, max(deviation_s, _DEVIATION_MIN_S)
@@ -77,17 +81,17 @@ class Heartbeats:
         self._last_s = now_s
 
     def failed(self) -> None:
-        """Notes that it is gone, as who has lost a connection to it knows at once."""
+        """Marks the node as failed immediately, for example after a lost connection."""
         self._has_failed = True
 
     def phi(self, now_s: float) -> float:
-        """How sure it is that no answer comes any more."""
+        """Returns the suspicion level φ that the node has failed."""
         mean_s, deviation_s = self._usual_s
         later = math.erfc((now_s - self._last_s - mean_s) / (deviation_s * math.sqrt(2))) / 2
         return -math.log10(later) if later > 10**-_PHI_MAX else _PHI_MAX
 
     def health(self, now_s: float) -> Health:
-        """How well it is."""
+        """Returns the node's current health."""
         phi = self.phi(now_s)
         if self._has_failed or phi >= FAILED_PHI:
             return Health.FAILED

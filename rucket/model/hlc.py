@@ -1,7 +1,7 @@
-"""Hybrid logical clock: time stamps that never run backwards and stay close to the wall clock.
+"""A hybrid logical clock (HLC), whose timestamps are monotonic and stay close to the wall clock.
 
-A stamp is a u64: 48 bits of wall-clock milliseconds, then a 16-bit counter that orders stamps
-within a millisecond and carries on when the wall clock steps back.
+A timestamp is a u64 with 48 bits of wall-clock milliseconds followed by a 16-bit counter. The
+counter orders timestamps within a millisecond and keeps increasing when the wall clock steps back.
 Source: Kulkarni et al., "Logical Physical Clocks" (2014), figure 5.
 """
 
@@ -20,12 +20,12 @@ REMOTE_SKEW_MS_MAX = 500
 
 
 def physical_ms_of(stamp: int) -> int:
-    """The milliseconds in the u64 of a stamp, where a listing has a thousand of them."""
+    """Returns the milliseconds of a raw timestamp. Avoids an `HlcTimestamp` per row in listings."""
     return stamp >> LOGICAL_BITS
 
 
 class HlcTimestamp(msgspec.Struct, frozen=True, order=True):
-    """One stamp; ordered by its u64."""
+    """An HLC timestamp, ordered by its u64 value."""
 
     value: int
 
@@ -36,12 +36,12 @@ class HlcTimestamp(msgspec.Struct, frozen=True, order=True):
 
     @property
     def logical(self) -> int:
-        """Order within `physical_ms`."""
+        """The counter that orders timestamps with the same `physical_ms`."""
         return self.value & LOGICAL_MASK
 
     @classmethod
     def of(cls, physical_ms: int, logical: int = 0) -> HlcTimestamp:
-        """The stamp with these parts."""
+        """Builds a timestamp from its physical and logical parts."""
         return cls((physical_ms << LOGICAL_BITS) | logical)
 
 
@@ -49,15 +49,15 @@ BEFORE_ALL = HlcTimestamp(0)
 
 
 class RemoteClockSkewError(Exception):
-    """A remote stamp is further ahead of our wall clock than `REMOTE_SKEW_MS_MAX`."""
+    """A remote timestamp is more than `REMOTE_SKEW_MS_MAX` ahead of the local wall clock."""
 
 
 class HlcClock:
-    """Issues stamps, each greater than every stamp issued or seen before.
+    """Issues timestamps that are greater than every timestamp issued or observed before.
 
     Args:
-        wall_clock_ms: the wall clock, milliseconds since the Unix epoch.
-        last: the greatest stamp known from before, so that a restart doesn't go back.
+        wall_clock_ms: returns the wall-clock time in milliseconds since the Unix epoch.
+        last: the greatest known timestamp, which keeps the clock monotonic across restarts.
     """
 
     def __init__(self, wall_clock_ms: Callable[[], int], last: HlcTimestamp = BEFORE_ALL) -> None:
@@ -66,15 +66,15 @@ class HlcClock:
         self.rejected_count = 0
 
     def now(self) -> HlcTimestamp:
-        """A new stamp. A counter that overflows runs on into the milliseconds."""
+        """Returns a new timestamp. A counter overflow carries into the milliseconds."""
         self._last = max(self._wall_clock_ms() << LOGICAL_BITS, self._last + 1)
         return HlcTimestamp(self._last)
 
     def update(self, remote: HlcTimestamp) -> HlcTimestamp:
-        """A new stamp, greater than `remote` as well.
+        """Returns a new timestamp that is also greater than `remote`.
 
         Raises:
-            RemoteClockSkewError: `remote` is too far ahead; the clock is left as it was.
+            RemoteClockSkewError: `remote` is too far ahead. The clock is not changed.
         """
         if remote.physical_ms - self._wall_clock_ms() > REMOTE_SKEW_MS_MAX:
             self.rejected_count += 1
@@ -83,5 +83,5 @@ class HlcClock:
         return self.now()
 
     def observe(self, stamp: HlcTimestamp) -> None:
-        """Takes note of a stamp from our own log: the next one will be greater."""
+        """Records a timestamp from the local log, so that the next timestamp is greater."""
         self._last = max(self._last, stamp.value)

@@ -1,4 +1,4 @@
-"""Messages with which one region consults another about individual keys. Pure.
+"""The messages that regions exchange about individual keys. Performs no I/O.
 
 ::
 
@@ -29,7 +29,7 @@ FORWARDED_TLS_HEADER: Final = "x-rucket-forwarded-tls"
 
 
 class ObjectRef(Record, frozen=True):
-    """One version of a key. A `version` of None means the newest version or delete marker."""
+    """A version of a key. A `version` of None means the newest version or delete marker."""
 
     key: str
     version: VersionName | None = None

@@ -1,4 +1,4 @@
-"""Names and ids, and what makes a bucket name or an object key acceptable.
+"""Name and ID types, and validation of bucket names and object keys.
 
 Source: S3 User Guide, "General purpose bucket naming rules" and "Naming Amazon S3 objects".
 """
@@ -13,7 +13,7 @@ from rucket.model.errors import InvalidBucketName, KeyTooLongError
 
 BucketName = NewType("BucketName", str)
 ObjectKey = NewType("ObjectKey", str)
-BlobId = NewType("BlobId", bytes)  # 16 bytes: rucket.store.blobs.blob_ids; opaque elsewhere
+BlobId = NewType("BlobId", bytes)  # 16 bytes, opaque outside rucket.store.blobs.blob_ids
 
 ID_SIZE_BYTES = 16
 OBJECT_KEY_SIZE_BYTES_MAX = 1024
@@ -26,19 +26,19 @@ _FORBIDDEN_PREFIXES = ("xn--", "sthree-", "amzn-s3-demo-")
 _FORBIDDEN_SUFFIXES = ("-s3alias", "--ol-s3", ".mrap", "--x-s3")
 
 BUCKET_ARN_PREFIX = "arn:aws:s3:::"
-"""The prefix of a bucket's name in policies."""
+"""The prefix of a bucket's ARN in policies."""
 
 REGION_NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 
 RESERVED_BUCKET_NAMES = frozenset({"minio"})
-"""``/minio/health/…`` answers health checks, so no bucket can have that name."""
+"""``/minio/health/…`` serves health checks, so no bucket can be named ``minio``."""
 
 
 def check_bucket_name(name: str) -> BucketName:
-    """Returns `name` as a bucket name.
+    """Validates `name` and returns it as a bucket name.
 
     Raises:
-        InvalidBucketName: it breaks one of S3's naming rules, or is reserved.
+        InvalidBucketName: the name violates S3's naming rules or is reserved.
     """
     acceptable = (
         _BUCKET_NAME_LENGTH_MIN <= len(name) <= _BUCKET_NAME_LENGTH_MAX
@@ -57,10 +57,10 @@ def check_bucket_name(name: str) -> BucketName:
 
 
 def check_object_key(key: str) -> ObjectKey:
-    """Returns `key` as an object key.
+    """Validates `key` and returns it as an object key.
 
     Raises:
-        KeyTooLongError: its UTF-8 form has more than 1,024 bytes.
+        KeyTooLongError: the key is longer than 1,024 bytes in UTF-8.
     """
     size_bytes = len(key.encode("utf-8", "surrogatepass"))
     if size_bytes > OBJECT_KEY_SIZE_BYTES_MAX:

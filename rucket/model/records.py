@@ -1,12 +1,13 @@
-"""The values that rows of the index and commands of the log are made of.
+"""The record types that make up index rows and log commands.
 
-They are frozen `msgspec` structs rather than dataclasses because they *are* the encoding: each is a
-MessagePack array in the order of its fields. A field may only ever be added at the end, with a
-default; readers skip fields they don't know and fill in those an older writer left out. A change
-of meaning takes a new format_version of the row (`rucket.state.rows`).
-`docs/on_disk_format.md` lists them; `tests/golden/` holds their bytes.
+Records are frozen `msgspec` structs, not dataclasses, because the struct defines the encoding: a
+MessagePack array in field order. New fields must be appended at the end and must have a default.
+Readers skip unknown fields and use defaults for fields that an older writer omitted. Changing the
+meaning of a field requires a new row format_version (`rucket.state.rows`). `docs/on_disk_format.md`
+lists the records, and `tests/golden/` contains their encoded bytes.
 
-Times are HLC stamps as u64 (`rucket.model.hlc`); the Last-Modified of S3 is their physical part.
+Times are HLC timestamps stored as u64 (`rucket.model.hlc`). S3's Last-Modified is the physical part
+of the timestamp.
 """
 
 from __future__ import annotations
@@ -17,32 +18,34 @@ from typing import Annotated
 import msgspec
 
 UNDECODABLE = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
-"""The errors of a msgspec decoder for bytes that it can't read: text that isn't UTF-8 and nesting
-without end have errors of their own.
+"""The errors that a msgspec decoder raises for invalid input. Invalid UTF-8 and excessive nesting
+do not raise DecodeError.
 """
 
 Id = Annotated[bytes, msgspec.Meta(min_length=16, max_length=16)]
-"""An id that keys of rows begin with: were one the beginning of another, their rows would mix."""
+"""An ID that prefixes row keys. The length is fixed so that no ID is a prefix of another ID."""
 
 BucketNumber = Annotated[int, msgspec.Meta(ge=0)]
-"""A bucket id: a u64 in the keys of rows."""
+"""A bucket ID, stored as a u64 in row keys."""
 
 Hlc = Annotated[int, msgspec.Meta(ge=0)]
-"""A stamp: a u64 in the keys of rows."""
+"""An HLC timestamp, stored as a u64 in row keys."""
 
 PartNumber = Annotated[int, msgspec.Meta(ge=0, le=2**16 - 1)]
-"""A u16 in the keys of rows."""
+"""A part number, stored as a u16 in row keys."""
 
 SizeBytes = Annotated[int, msgspec.Meta(ge=0, le=2**48)]
-"""A size that a bucket's counter can add up tens of thousands of times."""
+"""A size, limited so that tens of thousands of maximum sizes fit in a bucket's counter."""
 
 
 class Record(msgspec.Struct, frozen=True, array_like=True, omit_defaults=False):
-    """Base of all values with an encoding."""
+    """Base class of all encodable records."""
 
 
 class Extent(Record, frozen=True):
-    """A run of an object's bytes: `size_bytes` bytes of the blob, from byte `offset` on."""
+    """A contiguous range of an object's data: `size_bytes` bytes of a blob, starting at
+    `offset`.
+    """
 
     blob_id: bytes
     size_bytes: int
@@ -50,14 +53,14 @@ class Extent(Record, frozen=True):
 
 
 class Content(Record, frozen=True):
-    """Where the bytes of an object or part are: in the row itself, or in blobs, in order."""
+    """The data of an object or part, either inline in the row or as an ordered list of extents."""
 
     inline: bytes | None = None
     extents: tuple[Extent, ...] = ()
 
 
 class Checksum(Record, frozen=True):
-    """An S3 object checksum: algorithm and type by their S3 names, the value as base64."""
+    """An S3 object checksum. The algorithm and type use their S3 names, and the value is base64."""
 
     algorithm: str
     value: str
@@ -65,10 +68,10 @@ class Checksum(Record, frozen=True):
 
 
 class PartSummary(Record, frozen=True):
-    """The record of a part once its upload is complete.
+    """A part of a completed multipart upload.
 
-    `stream_id` is 16 bytes in an encrypted object whose parts are a stream of chunks each
-    (`rucket.model.encryption`), else empty.
+    `stream_id` has 16 bytes if each part of the object is a separately encrypted stream
+    (`rucket.model.encryption`). Otherwise it is empty.
     """
 
     part_number: int
@@ -78,8 +81,8 @@ class PartSummary(Record, frozen=True):
 
 
 class Stream(Record, frozen=True):
-    """A run of an encrypted body that was encrypted by itself (`rucket.model.encryption`): its id,
-    and the size of its plaintext.
+    """The ID and plaintext size of a separately encrypted section of a body (see
+    `rucket.model.encryption`).
     """
 
     stream_id: bytes
@@ -87,28 +90,29 @@ class Stream(Record, frozen=True):
 
 
 class Retention(Record, frozen=True):
-    """Object lock: ``GOVERNANCE`` or ``COMPLIANCE`` until a moment."""
+    """An Object Lock retention: the mode (``GOVERNANCE`` or ``COMPLIANCE``) and its expiry time."""
 
     mode: str
     retain_until_ms: int
 
 
 class Restoration(Record, frozen=True):
-    """Between these moments an archived object can be read."""
+    """The period during which a restored archive object is readable."""
 
     available_ms: int
     expires_ms: int
 
 
 REPLICA = "replica"
-"""The state of an object that came from another bucket."""
+"""The replication state of an object that was replicated from another bucket."""
 
 
 class ReplicationStatus(Record, frozen=True):
-    """How far an object is on its way to other regions: ``none``, ``pending``, ``replicated`` or
-    ``failed``. Of a `REPLICA`, `regions` has the name of the bucket that it came from, `hlc` the
-    stamp of the original; of one from another server, `regions` has the id of the original. Other
-    servers than Rucket's name none.
+    """The replication status of an object: ``none``, ``pending``, ``replicated`` or ``failed``.
+
+    For a `REPLICA`, `regions` holds the name of the source bucket and `hlc` holds the timestamp of
+    the original. For a replica from another server, `regions` holds the ID of the original. Servers
+    other than Rucket do not send that ID.
     """
 
     state: str = "none"
@@ -118,13 +122,13 @@ class ReplicationStatus(Record, frozen=True):
 
 
 class VersionHistory(Record, frozen=True):
-    """The history of a version that replicating regions need, besides its stamp.
+    """The causal history of a version, which multi-region replication needs to merge it.
 
     Attributes:
-        seen: by region, the newest of its versions that the writer had seen. What it hadn't seen
-            was written at the same time.
-        changed: when what may change in place did: ``tags``, ``acl``, ``retention``,
-            ``legal_hold``.
+        seen: the timestamp of the newest version that the writer had seen from each region.
+            Versions that the writer had not seen are concurrent.
+        changed: the time of the last change to each mutable attribute: ``tags``, ``acl``,
+            ``retention`` and ``legal_hold``.
     """
 
     seen: dict[str, Hlc] = {}
@@ -132,25 +136,25 @@ class VersionHistory(Record, frozen=True):
 
 
 class VersionName(Record, frozen=True):
-    """One version of a key: `hlc` and `version_id` are those of its metadata."""
+    """Identifies a version of a key by the `hlc` and `version_id` in its metadata."""
 
     hlc: Hlc
     version_id: bytes
 
 
 NULL_VERSION = VersionName(0, b"")
-"""The version that was written while the bucket had no versioning, or had suspended it: S3's
-``null``.
-"""
+"""S3's ``null`` version, which is written while versioning is disabled or suspended."""
 
 
 class ObjectMetadata(Record, frozen=True):
-    """One version of an object, or a delete marker, without its bucket and key (they are the row's
-    key) and without its content (`Content`, the row's attachment). Sizes and entity tag are the
-    plaintext's; `encryption` is None where the content is, too (`rucket.model.encryption`).
-    `streams` has what an object needs to know of the parts whose blobs it shares, where it has no
-    parts itself. `had_legal_hold` says whether a legal hold was ever set, ON or OFF: answers tell a
-    version that was released from one that never was held.
+    """The metadata of an object version or delete marker.
+
+    The bucket and key are in the row's key, and the `Content` is the row's attachment. Sizes and
+    the ETag describe the plaintext. `encryption` is None for unencrypted content
+    (`rucket.model.encryption`). `streams` describes the encrypted parts of an object that shares
+    the blobs of a multipart object but has no parts of its own. `had_legal_hold` records whether a
+    legal hold was ever set to ON or OFF, because responses distinguish a released hold from no
+    hold.
     """
 
     version_id: bytes
@@ -180,8 +184,10 @@ class ObjectMetadata(Record, frozen=True):
 
 
 class ObjectSummary(Record, frozen=True, gc=False):
-    """The fields of an `ObjectMetadata` that listings show. It is decoded from the same bytes: its
-    fields are the first ones of that record, and the rest is skipped, which halves the time.
+    """The fields of `ObjectMetadata` that listings need.
+
+    This is a prefix of that record and is decoded from the same bytes. Skipping the remaining
+    fields halves the decoding time.
     """
 
     version_id: msgspec.Raw
@@ -197,8 +203,10 @@ class ObjectSummary(Record, frozen=True, gc=False):
 
 
 class BucketInfo(Record, frozen=True):
-    """A bucket. `configurations` holds the S3 documents (policy, cors, lifecycle …) by name;
-    `versioning` is ``Enabled``, ``Suspended`` or, in a bucket that never had it, empty.
+    """A bucket.
+
+    `configurations` holds the S3 configuration documents (policy, cors, lifecycle …) by name.
+    `versioning` is ``Enabled``, ``Suspended``, or empty if versioning was never enabled.
     """
 
     bucket_id: int
@@ -212,14 +220,14 @@ class BucketInfo(Record, frozen=True):
 
 
 class BucketState(Record, frozen=True):
-    """A bucket as one region tells others of it.
+    """The state of a bucket as replicated between regions.
 
     Attributes:
-        bucket: None for one that was removed. Its id says nothing elsewhere.
-        hlc: when it was made, or removed.
-        versioning_hlc: when its versioning was last changed.
-        changed: when each of its documents was last changed, or taken away.
-        removed: by owner, when theirs was last removed that had the name.
+        bucket: None if the bucket was deleted. The bucket ID is meaningful only in the sender.
+        hlc: the time of creation or deletion.
+        versioning_hlc: the time of the last change to the versioning state.
+        changed: the time at which each configuration was last changed or deleted.
+        removed: for each owner, the last time that the owner's bucket of this name was deleted.
         last_access_settings: see `rucket.state.last_access_settings`.
     """
 
@@ -233,13 +241,14 @@ class BucketState(Record, frozen=True):
 
 
 class BucketStatistics(Record, frozen=True):
-    """Exact counters of a bucket, kept by `apply`.
+    """Exact counters for a bucket, maintained by `apply`.
 
     Attributes:
-        object_count, size_bytes: of current versions.
-        noncurrent_count, noncurrent_size_bytes: of versions that newer ones or delete markers hide.
-        delete_marker_count: of all delete markers.
-        versioning: as `BucketInfo.versioning`, so that a write reads one row of its bucket.
+        object_count, size_bytes: totals for current versions.
+        noncurrent_count, noncurrent_size_bytes: totals for versions that are superseded by a newer
+            version or a delete marker.
+        delete_marker_count: the number of delete markers, current or not.
+        versioning: a copy of `BucketInfo.versioning`, so that a write reads only this bucket row.
     """
 
     object_count: int = 0
@@ -252,9 +261,10 @@ class BucketStatistics(Record, frozen=True):
 
 
 class MultipartUpload(Record, frozen=True):
-    """An upload that has been created and neither completed nor aborted.
+    """A multipart upload that is in progress.
 
-    `template` is what the object will be; its size, etag and stamp are filled in at the end.
+    `template` is the metadata of the future object. The size, ETag and timestamp are filled in on
+    completion.
     """
 
     upload_id: bytes
@@ -266,7 +276,9 @@ class MultipartUpload(Record, frozen=True):
 
 
 class Part(Record, frozen=True):
-    """An uploaded part; its content is the row's attachment. `stream_id`: see `PartSummary`."""
+    """An uploaded part, whose content is the row's attachment. See `PartSummary` for
+    `stream_id`.
+    """
 
     hlc: int
     size_bytes: SizeBytes
@@ -277,9 +289,9 @@ class Part(Record, frozen=True):
 
 
 class CompletedUpload(Record, frozen=True):
-    """The answer to a repeated CompleteMultipartUpload.
+    """The stored result that is returned when a client retries CompleteMultipartUpload.
 
-    `parts_digest` stands for the request's list of parts: only the same request gets this answer.
+    `parts_digest` is a digest of the request's part list, so only an identical request matches.
     """
 
     bucket_id: int
@@ -295,16 +307,16 @@ class CompletedUpload(Record, frozen=True):
 
 
 class IamUser(Record, frozen=True):
-    """A user below an account: buckets and objects belong to the account's root.
+    """An IAM user. The buckets and objects that the user creates belong to the account root.
 
     Attributes:
-        root_id: canonical id of the root.
-        name: unique below the account, whatever the case of its letters.
+        root_id: the canonical ID of the account root.
+        name: unique within the account, ignoring case.
         path: begins and ends with a slash.
-        policies: JSON documents by name.
-        managed_policies: ARNs of policies that everybody has.
-        inactive_access_key_ids: of the user's access keys, those that open nothing now.
-        changed_hlc: of the last change. Who makes the next one has to know it.
+        policies: inline JSON policies by name.
+        managed_policies: the ARNs of attached built-in policies.
+        inactive_access_key_ids: the user's access keys that are deactivated.
+        changed_hlc: the timestamp of the last change, which the next change must present.
     """
 
     root_id: str
@@ -320,10 +332,11 @@ class User(Record, frozen=True):
     """A principal that signs requests.
 
     Attributes:
-        account_id: 12 digits that never change; where it is empty, the account follows from the
-            canonical id (`rucket.service.identity.users`).
-        iam: of a user below an account; None for the root of one.
-        is_disabled: whether access keys of the user, and of all below the account, open nothing.
+        account_id: an immutable 12-digit ID. If empty, it is derived from the canonical ID
+            (`rucket.service.identity.users`).
+        iam: the details of an IAM user, or None for an account root.
+        is_disabled: whether the access keys of this user and of the account's IAM users are
+            rejected.
     """
 
     name: str
@@ -338,28 +351,28 @@ class User(Record, frozen=True):
 
 @enum.unique
 class NodeState(enum.IntEnum):
-    """The membership of a node in its cluster. The numbers are on disk."""
+    """The membership state of a cluster node. The numeric values are stored on disk."""
 
     MEMBER = 0
     LEAVING = 1
-    """It keeps replicas that other nodes lack, and gets no new ones."""
+    """The node keeps replicas that other nodes lack, but receives no new replicas."""
 
     GONE = 2
 
 
 class ClusterNode(Record, frozen=True):
-    """A node of a cluster with several.
+    """A node of a multi-node cluster.
 
     Attributes:
-        address: ``HOST:PORT``, where the others reach it for metadata.
-        location: its failure domains, ``zone=a,rack=7``.
-        weight: its share of what is kept, relative to others.
+        address: the ``HOST:PORT`` at which peers reach the node for metadata replication.
+        location: the node's failure domains, such as ``zone=a,rack=7``.
+        weight: the node's relative share of the stored data.
         may_vote: whether the node may become a voter.
-        is_out: whether the other nodes make its replicas, since it has been away for long.
-        maintenance_until_ms: up to then it may be away without being taken for out, in Unix
-            milliseconds; 0: no maintenance was announced.
-        has_joined: whether it has ever been there, from cluster version 3 on; it says so
-            itself.
+        is_out: whether the node has been down for so long that peers re-create its replicas.
+        maintenance_until_ms: the end of the maintenance window in Unix milliseconds, or 0 if there
+            is none. The node is not marked out during the window.
+        has_joined: whether the node has ever joined. Nodes set this flag themselves, starting with
+            cluster version 3.
     """
 
     name: str
@@ -374,11 +387,11 @@ class ClusterNode(Record, frozen=True):
 
 
 class PlacementChoice(Record, frozen=True):
-    """How the copies of blobs are spread over the nodes of a cluster.
+    """Specifies how blob replicas are distributed across the nodes of a cluster.
 
     Attributes:
-        rule: the largest failure domain they are spread over (`rucket.cluster.placement.Rule`).
-        copy_count: of each blob that isn't in fragments.
+        rule: the widest failure domain to spread replicas over (`rucket.cluster.placement.Rule`).
+        copy_count: the number of replicas of each blob that is not erasure-coded.
     """
 
     rule: str
@@ -389,11 +402,11 @@ class PlacementChoice(Record, frozen=True):
 
 
 class AgreedPlacement(Record, frozen=True):
-    """The placement by which all nodes of a cluster compute the nodes of a blob.
+    """The placement that all nodes of a cluster use to map a blob to its nodes.
 
     Attributes:
-        choice: that of all nodes, when they last had the same. None: they have had none yet.
-        by_node: what the configuration of each node says.
+        choice: the last placement that all nodes agreed on, or None if they have never agreed.
+        by_node: the placement in each node's configuration.
     """
 
     choice: PlacementChoice | None = None
@@ -401,14 +414,14 @@ class AgreedPlacement(Record, frozen=True):
 
 
 class Tombstone(Record, frozen=True):
-    """Says that something was deleted, so that what is late on its way doesn't bring it back.
+    """Records a deletion, so that a delayed replication message cannot undo it.
 
     Attributes:
-        hlc: when it was deleted.
-        seen: as `VersionHistory.seen`.
-        noted_hlc: when this region learned of it.
-        owner_id: of the bucket: it says nothing about another one that has the name. Empty for
-            anybody's.
+        hlc: the time of the deletion.
+        seen: see `VersionHistory.seen`.
+        noted_hlc: the time at which this region learned of the deletion.
+        owner_id: the bucket's owner. The tombstone does not apply to another owner's bucket of the
+            same name. Empty matches any owner.
     """
 
     hlc: Hlc
@@ -419,13 +432,13 @@ class Tombstone(Record, frozen=True):
 
 
 class Conflict(Record, frozen=True):
-    """A version that lost against another one, which was written elsewhere at the same time.
+    """A version that lost to a concurrent write in another region.
 
     Attributes:
-        metadata: of the one that lost.
-        content: its bytes, where no other row has them any more.
-        is_hidden: whether the version that lost is kept here alone.
-        noted_hlc: when this region learned of it.
+        metadata: the metadata of the losing version.
+        content: the content of the losing version, if no other row still references it.
+        is_hidden: whether this record is the only place that holds the losing version.
+        noted_hlc: the time at which this region learned of the conflict.
     """
 
     metadata: ObjectMetadata
@@ -436,10 +449,10 @@ class Conflict(Record, frozen=True):
 
 
 class Register(Record, frozen=True):
-    """When something of which there is one was last changed, or removed.
+    """A last-writer-wins register: the timestamp of an entity's last update or deletion.
 
     Attributes:
-        detail: what there is to know of what is no more.
+        detail: information that is retained about a deleted entity.
     """
 
     hlc: Hlc
@@ -448,10 +461,10 @@ class Register(Record, frozen=True):
 
 
 class StreamPosition(Record, frozen=True):
-    """How far somebody who follows the log for others has come.
+    """The position of a replication stream or other consumer in the log.
 
     Attributes:
-        sequence_number: of the last record that is done with.
+        sequence_number: the last record that has been fully processed.
     """
 
     sequence_number: Annotated[int, msgspec.Meta(ge=0)]

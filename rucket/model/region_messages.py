@@ -1,16 +1,16 @@
-"""Messages between replicating regions, over HTTP. Pure.
+"""The HTTP messages of multi-region replication. Performs no I/O.
 
 ::
 
-    GET   /regions?NAME                  Greeting, to the region NAME
+    GET   /regions?NAME                  Greeting (the handshake response for region NAME)
     POST  /regions/changes               Batch                       Answer
     POST  /regions/uploads               UploadRequest               UploadState
-    PUT   /regions/uploads/KEY/ID/N      a piece, and its CRC32C     200 once it is durable
+    PUT   /regions/uploads/KEY/ID/N      a piece and its CRC32C      200 once the piece is durable
 
-Messages are MessagePack behind one byte: 0, or 1 where the rest is compressed (zlib). A piece is
-sent likewise, with its CRC32C (u32, big-endian) behind the bytes that it had before. A field may
-only be added at the end, with a default; `PROTOCOL_VERSION` counts what an older region would
-misunderstand.
+A message is a flag byte followed by MessagePack. The flag is 1 if the rest is compressed with zlib,
+and 0 otherwise. A piece of an object has the same framing, followed by the CRC32C of the
+uncompressed bytes (u32, big-endian). New fields must be appended at the end and must have a
+default. Increment `PROTOCOL_VERSION` for any change that an older region would misinterpret.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ PROTOCOL_VERSION: Final = 1
 PATH: Final = "/regions"
 
 FORWARDED_HEADER: Final = "x-rucket-forwarded-for"
-"""A request with it is a client's, whose address and port these are: any path of S3."""
+"""Marks a forwarded client request for any S3 path. The value is the client's address and port."""
 
 FORWARDED_BUCKET_PARAMETER: Final = ";bucket="
 """Follows the port in `FORWARDED_HEADER`. Its percent-encoded value is the bucket that the client's
@@ -50,7 +50,9 @@ releases would forward such a header from a client unchanged.
 
 FORWARDED_SCHEME_HEADER: Final = "x-rucket-forwarded-scheme"
 FORWARDED_TRACE_HEADER: Final = "x-rucket-traceparent"
-"""The ``traceparent`` of such a request here: its own one may be part of what the client signed."""
+"""The ``traceparent`` of a forwarded request. The standard header may be covered by the
+signature.
+"""
 
 MESSAGE_SIZE_BYTES_MAX: Final = 32 * 1024 * 1024
 PIECE_SIZE_BYTES_MAX: Final = 256 * 1024 * 1024
@@ -66,22 +68,22 @@ Buffer = bytes | bytearray | memoryview
 
 
 class MalformedMessageError(ValueError):
-    """A message that no region sends, or that was damaged on its way."""
+    """A message is invalid or was corrupted in transit."""
 
 
 class Greeting(Record, frozen=True):
-    """The identity of a region.
+    """The handshake response, which identifies a region and reports its replication progress.
 
     Attributes:
-        joined_as: what it is called among regions that hold the same; empty if it holds its own.
-        wall_ms: its clock.
-        heard: up to where it has, for sure, all that the one who asks has told. One that has lost
-            its disks, or came out of a backup, says less than was told.
-        told: by region, the stamp up to which it has told that one all that has happened here.
-        replicated: by target of buckets' replication, the stamp up to which that has all that was
-            written here; None from releases that don't say so.
-        cluster_version: the version in force there, which determines the kinds of entity that it
-            accepts. It is 0 from releases that do not report it.
+        joined_as: the region's name in the replication group. Empty if it is not in a group.
+        wall_ms: the region's wall-clock time.
+        heard: the position in the requester's log up to which this region is known to have all
+            changes. After a disk loss or a restore, this is behind the position that was sent.
+        told: for each peer region, the timestamp up to which all local changes have been sent.
+        replicated: for each bucket replication target, the timestamp up to which the target has all
+            local writes. None from releases that do not report it.
+        cluster_version: the region's active cluster version, which determines the kinds of entity
+            that it accepts. It is 0 from releases that do not report it.
     """
 
     protocol_version: int
@@ -95,8 +97,8 @@ class Greeting(Record, frozen=True):
 
 
 class SentKey(Record, frozen=True):
-    """The data key of an object, where the master key is the region's own: the other one has
-    another.
+    """The data key of an SSE-S3 object. It is sent unwrapped because each region has its own master
+    key.
     """
 
     object_id: bytes
@@ -105,14 +107,14 @@ class SentKey(Record, frozen=True):
 
 
 class SentVersion(Record, frozen=True, tag=1):
-    """A version of an object, or a delete marker.
+    """An object version or a delete marker.
 
     Attributes:
-        bucket: its place among the buckets of the batch.
-        data: what is kept of it, encrypted or not. None: it isn't sent along, because it is large,
-            or because it may be there.
-        upload_id: of the pieces that it was sent in.
-        winner: what it has lost against, where it is kept hidden.
+        bucket: an index into the batch's buckets.
+        data: the stored bytes, which may be encrypted. None if the object is large or the receiver
+            may already have it.
+        upload_id: the transfer that carried the data in pieces.
+        winner: for a hidden conflict version, the version that it lost to.
     """
 
     bucket: int
@@ -125,7 +127,7 @@ class SentVersion(Record, frozen=True, tag=1):
 
 
 class SentRemoval(Record, frozen=True, tag=2):
-    """A version that was removed for good."""
+    """A version that was permanently deleted."""
 
     bucket_name: str
     key: str
@@ -134,10 +136,10 @@ class SentRemoval(Record, frozen=True, tag=2):
 
 
 class SentUser(Record, frozen=True, tag=3):
-    """A user as changed at that time; None: removed.
+    """The state of a user as of `changed_hlc`. A `user` of None means that the user was deleted.
 
     Attributes:
-        removed: by canonical id, when somebody of that name was removed.
+        removed: the deletion times of earlier users with this name, by canonical ID.
         facts: the entities that describe the user and those deletions. Regions before cluster
             version 4 neither send nor read them.
     """
@@ -150,10 +152,10 @@ class SentUser(Record, frozen=True, tag=3):
 
 
 class SentAccessKey(Record, frozen=True, tag=4):
-    """An access key; one that was removed has no secret.
+    """An access key. A deleted key has an empty secret.
 
     Attributes:
-        canonical_id: of the user, who may be called otherwise elsewhere.
+        canonical_id: identifies the user, whose name may differ between regions.
         user_created_hlc: see `AccessKey`.
     """
 
@@ -167,7 +169,7 @@ class SentAccessKey(Record, frozen=True, tag=4):
 
 
 class SentBucket(Record, frozen=True, tag=5):
-    """A bucket of the batch that has changed itself."""
+    """Indicates that a bucket in the batch has itself changed."""
 
     bucket: int
 
@@ -182,11 +184,11 @@ SentChange = SentVersion | SentRemoval | SentUser | SentAccessKey | SentBucket |
 
 
 class Batch(Record, frozen=True):
-    """Changes, and the buckets that they are in as the sender has them.
+    """A list of changes, with the sender's state of the buckets that they belong to.
 
     Attributes:
-        told: up to where in the sender's log everything has been told, and taken, before; to be
-            noted.
+        told: the position in the sender's log up to which all earlier changes were sent and
+            accepted. The receiver records this position.
     """
 
     region: str
@@ -201,27 +203,28 @@ class Result(enum.IntEnum):
 
     TAKEN = 0
     WANTED = 1
-    """The receiver lacks the bytes."""
+    """The receiver needs the object's data."""
 
     AHEAD = 2
-    """The receiver's clock isn't there yet."""
+    """The change's timestamp is ahead of the receiver's clock."""
 
     NOT_NOW = 3
-    """Its bucket isn't ready for it."""
+    """The receiver's bucket is not ready for the change."""
 
     CLASHES = 4
-    """Two owners have made its bucket, and the receiver's was first. The sender's gets another name
-    as soon as it hears of that, and all that is in it is told anew."""
+    """Two owners created a bucket with this name, and the receiver's bucket is older. When the
+    sender learns of the clash, it renames its bucket and sends the contents again.
+    """
 
     GONE = 5
-    """The receiver needs nothing: the version was removed there, or replaced."""
+    """The change is obsolete, because the receiver has deleted or replaced the version."""
 
 
 class Answer(Record, frozen=True):
-    """The outcome of each change of a batch.
+    """The outcome of each change in a batch.
 
     Attributes:
-        ahead_ms: how far the newest stamp is ahead of the receiver's clock.
+        ahead_ms: how far the newest timestamp is ahead of the receiver's clock.
     """
 
     results: tuple[Result, ...]
@@ -229,7 +232,7 @@ class Answer(Record, frozen=True):
 
 
 class UploadRequest(Record, frozen=True):
-    """Asks to send a version in pieces.
+    """Starts or resumes the transfer of a version in pieces.
 
     Attributes:
         sender: the sending region. Regions can split and encrypt the same version differently, so
@@ -242,7 +245,7 @@ class UploadRequest(Record, frozen=True):
 
 
 class UploadState(Record, frozen=True):
-    """Where to send pieces, and which are there."""
+    """The ID of a transfer and the numbers of the pieces that have already arrived."""
 
     upload_id: bytes
     numbers: tuple[int, ...] = ()
@@ -252,15 +255,15 @@ _encoder = msgspec.msgpack.Encoder()
 
 
 def encode_message(message: Record) -> bytes:
-    """The bytes of a message."""
+    """Encodes a message for transmission."""
     return _pack(_encoder.encode(message))
 
 
 def decode_message(data: Buffer, kind: type[T]) -> T:
-    """The message that `encode_message` made `data` of.
+    """Decodes the output of `encode_message`.
 
     Raises:
-        MalformedMessageError: it didn't, or is too large.
+        MalformedMessageError: the message is invalid or too large.
     """
     plain = _unpack(data, MESSAGE_SIZE_BYTES_MAX)
     try:
@@ -270,15 +273,15 @@ def decode_message(data: Buffer, kind: type[T]) -> T:
 
 
 def encode_piece(data: Buffer) -> bytes:
-    """How a piece of an object is sent."""
+    """Encodes a piece of an object for transmission."""
     return _pack(data) + _CRC.pack(crc32c(data))
 
 
 def decode_piece(sent: Buffer) -> bytes:
-    """The piece that `encode_piece` made `sent` of.
+    """Decodes the output of `encode_piece`.
 
     Raises:
-        MalformedMessageError: it was damaged on its way.
+        MalformedMessageError: the piece was corrupted in transit.
     """
     view = memoryview(sent)
     data = _unpack(view[: -_CRC.size], PIECE_SIZE_BYTES_MAX)
@@ -288,7 +291,7 @@ def decode_piece(sent: Buffer) -> bytes:
 
 
 def _pack(data: Buffer) -> bytes:
-    """Compresses what a sample shows to be worth it."""
+    """Compresses `data` if a sample of it compresses well."""
     sample = memoryview(data)[:_SAMPLE_SIZE_BYTES]
     if len(zlib.compress(sample, 1)) < _WORTHWHILE * len(sample):
         return _COMPRESSED + zlib.compress(data, 1)

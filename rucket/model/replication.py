@@ -1,13 +1,13 @@
-"""The configuration of PutBucketReplication, as values (`rucket.model.configurations`).
+"""The types of the PutBucketReplication configuration (see `rucket.model.configurations`).
 
 ::
 
-    ReplicationConfiguration   as clients send it and get it back
-    StoredReplication          as it is stored: each rule with the time in which it holds
+    ReplicationConfiguration   the form that clients send and receive
+    StoredReplication          the stored form, which adds each rule's validity period
 
-A rule is about what is written while it holds; one that is edited goes on for what was written
-before. Source: S3 API Reference, the data types of these names; S3 User Guide, "Replication
-configuration file elements".
+A rule applies to the objects written during its validity period. After a rule is edited, the old
+rule still applies to objects written before the edit. Source: the data types of the same names in
+the S3 API Reference, and S3 User Guide, "Replication configuration file elements".
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ import msgspec
 from rucket.model.configurations import Configuration, Number, Tag
 
 REPLICATION = "replication"
-"""The name of the configuration of a bucket."""
+"""The key of this configuration in `BucketInfo.configurations`."""
 
 ENABLED = "Enabled"
 _ARN = re.compile(r"arn:aws[a-z-]*:s3:([a-z0-9-]*)::([a-z0-9][a-z0-9.-]{1,61}[a-z0-9])")
@@ -29,10 +29,10 @@ _Hlc = Annotated[int, msgspec.Meta(ge=0)]
 
 
 class Place(NamedTuple):
-    """Where replicas go.
+    """The destination of replicas.
 
     Attributes:
-        target: a server of the configuration; empty for this one.
+        target: the name of a configured remote server. Empty for the local server.
     """
 
     target: str
@@ -40,25 +40,27 @@ class Place(NamedTuple):
 
 
 class Switch(Configuration, frozen=True):
-    """Whether something is done."""
+    """An option that is either enabled or disabled."""
 
     status: Literal["Enabled", "Disabled"]
 
     @property
     def is_on(self) -> bool:
-        """Whether it is."""
+        """Whether the option is enabled."""
         return self.status == ENABLED
 
 
 class ReplicationAnd(Configuration, frozen=True):
-    """All of these."""
+    """A set of filter conditions that must all match."""
 
     prefix: str | None = None
     tag: tuple[Tag, ...] = ()
 
 
 class ReplicationFilter(Configuration, frozen=True):
-    """Which objects a rule is about: what one of these says, or nothing for all."""
+    """Selects the objects that a replication rule applies to. An empty filter matches all
+    objects.
+    """
 
     prefix: str | None = None
     tag: Tag | None = None
@@ -72,40 +74,40 @@ class ReplicationFilter(Configuration, frozen=True):
 
 
 class SourceSelectionCriteria(Configuration, frozen=True):
-    """Which objects are replicated that usually aren't."""
+    """Enables replication of objects that are not replicated by default."""
 
     replica_modifications: Switch | None = None
     sse_kms_encrypted_objects: Switch | None = None
 
 
 class Minutes(Configuration, frozen=True):
-    """How long something may take."""
+    """A time limit in minutes."""
 
     minutes: Number
 
 
 class ReplicationTime(Configuration, frozen=True, kw_only=True):
-    """Whether there is a promise of how long it takes."""
+    """The S3 Replication Time Control setting."""
 
     status: Literal["Enabled", "Disabled"]
     time: Minutes | None = None
 
 
 class ReplicationMetrics(Configuration, frozen=True, kw_only=True):
-    """Whether it is measured, which it always is."""
+    """The replication metrics setting. Rucket always collects metrics, regardless of the value."""
 
     status: Literal["Enabled", "Disabled"]
     event_threshold: Minutes | None = None
 
 
 class AccessControlTranslation(Configuration, frozen=True):
-    """Whose the replicas are."""
+    """Overrides the owner of replicas."""
 
     owner: Literal["Destination"]
 
 
 class ReplicationDestination(Configuration, frozen=True, kw_only=True):
-    """Where replicas go, and what they are like there."""
+    """The destination bucket, and the properties of the replicas in that bucket."""
 
     bucket: str
     account: str | None = None
@@ -116,15 +118,15 @@ class ReplicationDestination(Configuration, frozen=True, kw_only=True):
 
     @property
     def place(self) -> Place:
-        """The bucket that the ARN names; it has been checked."""
+        """The destination parsed from the ARN, which was validated before it was stored."""
         found = parse_bucket_arn(self.bucket)
         assert found is not None, "what is stored has been checked"
         return found
 
 
 class ReplicationRule(Configuration, frozen=True, kw_only=True):
-    """The objects to replicate, and their target. `prefix` is the form of before there were
-    filters.
+    """Selects objects to replicate and their destination. `prefix` is the legacy form of
+    `filter`.
     """
 
     id: str | None = msgspec.field(default=None, name="ID")
@@ -139,7 +141,7 @@ class ReplicationRule(Configuration, frozen=True, kw_only=True):
 
     @property
     def required_prefix(self) -> str:
-        """How the keys of its objects begin."""
+        """The key prefix that an object must have to match the rule."""
         if self.filter is None:
             return self.prefix or ""
         both = self.filter.and_
@@ -147,42 +149,42 @@ class ReplicationRule(Configuration, frozen=True, kw_only=True):
 
     @property
     def required_tags(self) -> tuple[Tag, ...]:
-        """The tags that its objects must have."""
+        """The tags that an object must have to match the rule."""
         return () if self.filter is None else self.filter.tags
 
     @property
     def takes_existing(self) -> bool:
-        """Whether it is about what was there before it, too."""
+        """Whether the rule also replicates objects that existed before it was created."""
         switch = self.existing_object_replication
         return switch is not None and switch.is_on
 
     @property
     def takes_delete_markers(self) -> bool:
-        """Whether it is about delete markers; rules without a filter always are."""
+        """Whether the rule replicates delete markers. Rules without a filter always do."""
         if self.filter is None:
             return True
         return self.delete_marker_replication is not None and self.delete_marker_replication.is_on
 
     @property
     def takes_changes_of_replicas(self) -> bool:
-        """Whether what changes of a replica is brought back to where it is from."""
+        """Whether changes to a replica are replicated back to the source."""
         criteria = self.source_selection_criteria
         switch = None if criteria is None else criteria.replica_modifications
         return switch is not None and switch.is_on
 
 
 class ReplicationConfiguration(Configuration, frozen=True):
-    """All rules of a bucket. Rucket has no roles: what the element says is kept."""
+    """A bucket's replication rules. Rucket has no IAM roles, so `role` is stored but not used."""
 
     role: str
     rule: tuple[ReplicationRule, ...] = ()
 
 
 class RuleSpan(Configuration, frozen=True):
-    """A rule, and for which stamps of versions it holds: after `since_hlc`, up to `until_hlc`.
+    """A rule and its validity period: versions newer than `since_hlc`, up to `until_hlc`.
 
     Attributes:
-        until_hlc: None for a rule of today.
+        until_hlc: None for a rule that is currently in effect.
     """
 
     rule: ReplicationRule
@@ -191,21 +193,22 @@ class RuleSpan(Configuration, frozen=True):
 
 
 class StoredReplication(Configuration, frozen=True):
-    """The configuration of a bucket, and what it was for what hasn't been replicated yet."""
+    """A bucket's current rules, plus earlier rules that still apply to unreplicated objects."""
 
     role: str
     span: tuple[RuleSpan, ...] = ()
 
     @property
     def configuration(self) -> ReplicationConfiguration:
-        """As the client has sent it."""
+        """The current configuration, in the form that the client sent."""
         rules = tuple(span.rule for span in self.span if span.until_hlc is None)
         return ReplicationConfiguration(self.role, rules)
 
 
 def parse_bucket_arn(text: str) -> Place | None:
-    """The bucket that an ARN names: ``arn:aws:s3:::NAME`` on this server,
-    ``arn:aws:s3:TARGET::NAME`` on another one; None if it names none.
+    """Parses a bucket ARN, or returns None if `text` is not a bucket ARN.
+
+    ``arn:aws:s3:::NAME`` is a local bucket, and ``arn:aws:s3:TARGET::NAME`` is a remote bucket.
     """
     found = _ARN.fullmatch(text)
     return None if found is None else Place(found[1], found[2])

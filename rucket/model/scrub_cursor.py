@@ -1,4 +1,4 @@
-"""How far the scrubber has come."""
+"""The scrubber's persistent position."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 @enum.unique
 class ScrubStage(enum.StrEnum):
-    """The stage of a scrub cycle. The words are on disk."""
+    """The stage of a scrub cycle. The string values are stored on disk."""
 
     ROWS = "rows"
     BLOBS = "blobs"
@@ -17,16 +17,16 @@ class ScrubStage(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ScrubCursor:
-    """Where a cycle goes on.
+    """The position at which a scrub cycle resumes.
 
     Attributes:
-        cycle_started_ms: milliseconds since the Unix epoch.
+        cycle_started_ms: the start of the cycle, in milliseconds since the Unix epoch.
         table: the number of the table whose rows are being verified.
-        position: the least key of a row, or id of a blob, that hasn't been verified.
-        offset_bytes: how much of the blob at `position` has been.
-        error_count: what this cycle has found.
-        last_completed_ms: when the last complete cycle ended; 0 if none has.
-        first_blob: with what the blobs began. Those before it come last.
+        position: the smallest row key or blob ID that has not been verified.
+        offset_bytes: the number of bytes already verified in the blob at `position`.
+        error_count: the number of errors found in this cycle.
+        last_completed_ms: the end of the last complete cycle, or 0 if no cycle has completed.
+        first_blob: the ID at which the blob stage started. Smaller IDs are verified last.
     """
 
     cycle_started_ms: int

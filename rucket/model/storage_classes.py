@@ -1,8 +1,9 @@
-"""The storage classes that objects may have.
+"""The supported storage classes.
 
-Those that S3 serves at once, and archives: objects there can be read only after a restore request,
-and who asks for them counts on that. There are archives where a device names them. Source: S3 User
-Guide, "Understanding and managing Amazon S3 storage classes".
+Objects in most classes can be read immediately. Objects in an archive class can be read only after
+a restore request, and clients that choose such a class rely on that behavior. An archive class is
+available only if a device is configured for it. Source: S3 User Guide, "Understanding and managing
+Amazon S3 storage classes".
 """
 
 from __future__ import annotations
@@ -30,12 +31,14 @@ CLASSES_BY_COLDNESS: Final = (
     "GLACIER",
     "DEEP_ARCHIVE",
 )
-"""The storage classes that lifecycle rules may name, the coldest last."""
+"""The storage classes that lifecycle rules can transition to, from warmest to coldest."""
 
 
 def may_cool(storage_class: str, other: str) -> bool:
-    """Whether a lifecycle rule may move an object to another class: a colder one. Source: S3 User
-    Guide, "Transitioning objects using Amazon S3 Lifecycle", "Supported lifecycle transitions".
+    """Whether a lifecycle rule may move an object to the class `other`, which must be colder.
+
+    Source: S3 User Guide, "Transitioning objects using Amazon S3 Lifecycle", "Supported lifecycle
+    transitions".
     """
     if storage_class not in CLASSES_BY_COLDNESS:
         return other in CLASSES_BY_COLDNESS

@@ -1,7 +1,7 @@
-"""The version ids that clients see: ``null``, or stamp and id of the version as text.
+"""Client-visible version IDs: ``null``, or the encoded HLC timestamp and ID of a version.
 
-The stamp is what a version is found by, so that asking for one is one step. 24 bytes are 32
-characters of the alphabet for URLs, and the first is a letter.
+Versions are indexed by timestamp, so a version ID resolves with a single lookup. The 24 bytes are
+encoded as 32 URL-safe base64 characters, of which the first is a letter.
 """
 
 from __future__ import annotations
@@ -23,24 +23,24 @@ _LENGTH = 32
 
 
 def version_id_of(metadata: ObjectMetadata) -> str:
-    """The version id that clients see."""
+    """Returns the client-visible version ID of a version."""
     return format_version_id(
         metadata.hlc, metadata.version_id, is_null_version=metadata.is_null_version
     )
 
 
 def format_version_id(hlc: int, version_id: bytes, *, is_null_version: bool) -> str:
-    """The version id that clients see for this stamp and id."""
+    """Formats a timestamp and an internal ID as a client-visible version ID."""
     if is_null_version:
         return NULL_VERSION_ID
     return base64.urlsafe_b64encode(_HLC.pack(hlc) + version_id).decode()
 
 
 def parse_version_id(text: str) -> VersionName:
-    """The version that a client calls so; there may be none.
+    """Parses a client-supplied version ID. Does not check that the version exists.
 
     Raises:
-        InvalidArgument: no version is ever called so.
+        InvalidArgument: the version ID is malformed.
     """
     if text == NULL_VERSION_ID:
         return NULL_VERSION

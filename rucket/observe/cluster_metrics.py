@@ -1,4 +1,4 @@
-"""How the members of a cluster get on; measured by each process that others connect to."""
+"""Metrics for cluster health and for connections between nodes."""
 
 from __future__ import annotations
 
@@ -15,11 +15,10 @@ if TYPE_CHECKING:
 
 
 class RefusedConnectionMetrics:
-    """The `RefusalObserver` of `rucket.net.refused_connections`.
+    """Implements the `RefusalObserver` of `rucket.net.refused_connections`.
 
     Args:
-        reasons: for which one may be refused; all are there from the start, so that an alert sees
-            zero.
+        reasons: all possible refusal reasons. Each series starts at zero so that alerts can use it.
     """
 
     def __init__(self, reasons: Iterable[str]) -> None:
@@ -37,8 +36,9 @@ class RefusedConnectionMetrics:
 
 
 class QuorumMetrics:
-    """How a node sees its cluster, as of the last second; measured by the node process. What isn't
-    known is NaN: files of metrics forget nothing.
+    """The node's view of the cluster, which the node process updates every second.
+
+    Unknown values are set to NaN, because a series cannot be removed from the metric files.
     """
 
     def __init__(self) -> None:
@@ -72,7 +72,7 @@ class QuorumMetrics:
         )
 
     def see(self, view: ClusterView) -> None:
-        """Takes what there is to see now."""
+        """Updates the gauges from the current cluster view."""
         self._has_leader.set(bool(view.leader))
         self._is_leader.set(view.leader == view.node)
         self._is_ready.set(view.is_ready)

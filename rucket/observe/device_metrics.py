@@ -1,4 +1,4 @@
-"""Metrics of the devices that blobs lie on."""
+"""Metrics for the devices that store blobs."""
 
 from __future__ import annotations
 
@@ -28,17 +28,17 @@ class DeviceState(enum.StrEnum):
 
 
 class DeviceMetrics(Collector):
-    """How the devices are; asked when the metrics are read.
+    """Collects the state and usage of the devices on each scrape.
 
     Args:
-        look: says how the devices are; called on the metrics server's thread, and cheap.
+        look: returns the current device views. Runs on the metrics thread and must be cheap.
     """
 
     def __init__(self, look: Callable[[], Sequence[DeviceView]]) -> None:
         self._look = look
 
     def collect(self) -> Iterator[GaugeMetricFamily]:
-        """The gauges."""
+        """Yields the state, free space and used space of each device."""
         state = GaugeMetricFamily(
             "rucket_storage_device_state",
             "1 for the device's state: ok, failed (only read), lost, draining, drained.",
@@ -62,7 +62,7 @@ class DeviceMetrics(Collector):
 
 
 class HangingDevices:
-    """Which devices a process waits for in vain."""
+    """Reports the devices that this process considers unresponsive."""
 
     def __init__(self) -> None:
         self._hanging = gauge(
@@ -73,12 +73,12 @@ class HangingDevices:
         )
 
     def tell(self, device_number: int, *, hangs: bool) -> None:
-        """Whether a device does."""
+        """Records whether a device is unresponsive."""
         self._hanging.labels(str(device_number)).set(hangs)
 
 
 class DrainMetrics:
-    """How far emptying devices is; measured by the maintenance process."""
+    """The progress of device draining, reported by the maintenance process."""
 
     def __init__(self) -> None:
         self.blobs = counter(
@@ -97,12 +97,12 @@ class DrainMetrics:
         )
 
     def of_device(self, device_number: int) -> DeviceDrainMetrics:
-        """The metrics of a device; all are there from the start."""
+        """Returns the metrics for a device, with all series initialized to zero."""
         return DeviceDrainMetrics(self, str(device_number))
 
 
 class DeviceDrainMetrics:
-    """The draining of one device (`rucket.store.blobs.draining`)."""
+    """Drain metrics for a single device (`rucket.store.blobs.draining`)."""
 
     def __init__(self, metrics: DrainMetrics, device: str) -> None:
         self._blobs = metrics.blobs.labels(device)
@@ -110,17 +110,17 @@ class DeviceDrainMetrics:
         self._left = metrics.left.labels(device)
 
     def moved(self, size_bytes: int) -> None:
-        """A blob was moved."""
+        """Records that a blob was moved."""
         self._blobs.inc()
         self._bytes.inc(size_bytes)
 
     def passed(self, left_count: int) -> None:
-        """A pass is complete; so many blobs or segments could not be moved."""
+        """Records the number of blobs or segments that a completed pass could not move."""
         self._left.set(left_count)
 
 
 class PackedMetrics:
-    """Packed blobs, as the compactor sees them; measured by the maintenance process."""
+    """The compactor's statistics on packed blobs, reported by the maintenance process."""
 
     def __init__(self) -> None:
         self.segments = gauge(
@@ -151,12 +151,12 @@ class PackedMetrics:
         )
 
     def of_device(self, device_number: int) -> DevicePackedMetrics:
-        """The metrics of a device; all are there from the start."""
+        """Returns the metrics for a device, with all series initialized to zero."""
         return DevicePackedMetrics(self, str(device_number))
 
 
 class DevicePackedMetrics:
-    """Segments of one device (`rucket.store.blobs.packed.compactor`)."""
+    """Segment metrics for a single device (`rucket.store.blobs.packed.compactor`)."""
 
     def __init__(self, metrics: PackedMetrics, device: str) -> None:
         self._segments = metrics.segments.labels(device)
@@ -166,19 +166,19 @@ class DevicePackedMetrics:
         self._freed_bytes = metrics.freed_bytes.labels(device)
 
     def surveyed(self, segment_count: int, live_bytes: int, dead_bytes: int) -> None:
-        """The figures of a pass; segments that are being written aren't counted."""
+        """Records the totals of a compaction pass, which exclude open segments."""
         self._segments.set(segment_count)
         self._live_bytes.set(live_bytes)
         self._dead_bytes.set(dead_bytes)
 
     def compacted(self, copied_bytes: int, freed_bytes: int) -> None:
-        """A segment was removed; so much of it had been alive."""
+        """Records the live bytes copied and the bytes freed when a segment was removed."""
         self._copied_bytes.inc(copied_bytes)
         self._freed_bytes.inc(freed_bytes)
 
 
 class UnsyncedMetrics:
-    """Writes that are answered and not synced yet, where `storage.sync.data` allows that."""
+    """Writes that are acknowledged but not yet synced, if `storage.sync.data` allows them."""
 
     def __init__(self) -> None:
         self.blobs = gauge(
@@ -193,18 +193,18 @@ class UnsyncedMetrics:
         )
 
     def of_device(self, device_number: int) -> DeviceUnsyncedMetrics:
-        """The metrics of a device; both are there from the start."""
+        """Returns the metrics for a device, with both series initialized to zero."""
         return DeviceUnsyncedMetrics(self, str(device_number))
 
 
 class DeviceUnsyncedMetrics:
-    """Unsynced blobs of one device (`rucket.store.blobs.late_sync`), told on any thread."""
+    """Unsynced blob metrics for a single device (`rucket.store.blobs.late_sync`). Thread-safe."""
 
     def __init__(self, metrics: UnsyncedMetrics, device: str) -> None:
         self._blobs = metrics.blobs.labels(device)
         self._bytes = metrics.bytes.labels(device)
 
     def unsynced(self, blob_count: int, size_bytes: int) -> None:
-        """So much is written and answered, and not yet synced."""
+        """Records the blobs and bytes that are acknowledged but not yet synced."""
         self._blobs.set(blob_count)
         self._bytes.set(size_bytes)

@@ -1,4 +1,4 @@
-"""Metrics of background jobs; measured by the maintenance process."""
+"""Metrics for background jobs, reported by the maintenance process."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _MS_PER_S: Final = 1000
 
 
 class JobMetrics:
-    """Background jobs, by name (`rucket.jobs.runner`)."""
+    """Run and failure metrics for each background job (`rucket.jobs.runner`)."""
 
     def __init__(self) -> None:
         self._runs = counter(
@@ -37,26 +37,26 @@ class JobMetrics:
         )
 
     def begins(self, name: str) -> None:
-        """There is such a job: alerts see zeros from now on."""
+        """Initializes a job's series to zero, so that alerts can use them."""
         for metric in (self._runs, self._failures, self._succeeded, self._paused):
             metric.labels(name)
 
     def succeeded(self, name: str, now_ms: int) -> None:
-        """A step has done its work."""
+        """Records a successful step."""
         self._runs.labels(name).inc()
         self._succeeded.labels(name).set(now_ms / _MS_PER_S)
 
     def failed(self, name: str) -> None:
-        """A step couldn't do its work."""
+        """Records a failed step."""
         self._failures.labels(name).inc()
 
     def paused(self, name: str, *, is_paused: bool) -> None:
-        """Whether the job is paused now."""
+        """Records whether the job is paused."""
         self._paused.labels(name).set(is_paused)
 
 
 class GarbageMetrics:
-    """The blobs that wait for garbage collection (`rucket.jobs.garbage_age`)."""
+    """Metrics for blobs that are awaiting garbage collection (`rucket.jobs.garbage_age`)."""
 
     def __init__(self) -> None:
         self._count = gauge(
@@ -85,7 +85,7 @@ class ScrubMetrics:
     """The scrubber's progress and findings (`rucket.jobs.scrubbing`).
 
     Args:
-        kinds: of what may be found; all are there from the start, so that an alert sees zero.
+        kinds: all kinds of corruption. Each series starts at zero so that alerts can use it.
     """
 
     def __init__(self, kinds: Iterable[str]) -> None:
@@ -109,23 +109,23 @@ class ScrubMetrics:
         )
 
     def verified(self, row_count: int, blob_count: int, size_bytes: int) -> None:
-        """Rows, whole blobs, and bytes of blobs have been verified."""
+        """Records verified rows, completed blobs and blob bytes."""
         self._rows.inc(row_count)
         self._blobs.inc(blob_count)
         self._bytes.inc(size_bytes)
 
     def found(self, kind: str) -> None:
-        """Something is damaged."""
+        """Records an instance of corruption."""
         self._errors.labels(kind).inc()
 
     def progressed(self, ratio: float, last_completed_ms: int) -> None:
-        """So much of the cycle is done."""
+        """Records the progress of the current cycle and the end of the last complete cycle."""
         self._progress.set(ratio)
         self._completed.set(last_completed_ms / _MS_PER_S)
 
 
 class CheckpointMetrics:
-    """Checkpoints of the index."""
+    """Metrics for index checkpoints."""
 
     def __init__(self) -> None:
         self._taken = counter("rucket_checkpoint_taken_total", "Checkpoints made.")
@@ -150,7 +150,7 @@ class CheckpointMetrics:
         )
 
     def taken(self, position: int, size_bytes: int, duration_s: float, completed_ms: int) -> None:
-        """A checkpoint was made."""
+        """Records a successful checkpoint."""
         self._taken.inc()
         self._position.set(position)
         self._size.set(size_bytes)
@@ -158,15 +158,15 @@ class CheckpointMetrics:
         self._completed.set(completed_ms / _MS_PER_S)
 
     def failed(self) -> None:
-        """A checkpoint could not be made."""
+        """Records a failed checkpoint."""
         self._failed.inc()
 
 
 class BackupMetrics:
-    """Backups by schedule, on the node that makes them.
+    """Metrics for scheduled backups, reported by the node that runs them.
 
     Args:
-        interval_s: how often there is to be one.
+        interval_s: the configured time between backups.
     """
 
     def __init__(self, interval_s: float) -> None:
@@ -189,20 +189,20 @@ class BackupMetrics:
         )
 
     def seen(self, created_ms: int) -> None:
-        """The newest complete backup is of that time."""
+        """Records the creation time of the newest complete backup."""
         self._completed.set(created_ms / _MS_PER_S)
 
     def copied(self, size_bytes: int) -> None:
-        """So much was copied for a backup."""
+        """Records bytes copied to the backup target."""
         self._bytes.inc(size_bytes)
 
     def failed(self) -> None:
-        """A backup could not be made."""
+        """Records a failed backup."""
         self._failures.inc()
 
 
 class EventMetrics:
-    """The delivery of events (`rucket.jobs.event_delivery`)."""
+    """Metrics for event delivery (`rucket.jobs.event_delivery`)."""
 
     def __init__(self) -> None:
         self._delivered = counter(
@@ -222,25 +222,25 @@ class EventMetrics:
         )
 
     def delivered(self, event_count: int) -> None:
-        """The sink has taken so many events."""
+        """Records events that the sink has accepted."""
         self._delivered.inc(event_count)
 
     def failed(self) -> None:
-        """The sink hasn't taken its events; they will be delivered again."""
+        """Records a failed delivery, which will be retried."""
         self._failures.inc()
 
     def lost(self, record_count: int) -> None:
-        """Records of the log were gone before they were read."""
+        """Records log records that were discarded before they were read."""
         self._lost.inc(record_count)
 
     def is_behind_by(self, record_count: int) -> None:
-        """The backlog: records of the log that aren't read yet."""
+        """Sets the number of log records that have not been read yet."""
         self._backlog.set(record_count)
 
 
 class AccessLogMetrics:
-    """Lines of access logs (`rucket.jobs.access_logs`). Gateways count the lines that they
-    drop, too.
+    """Metrics for access log delivery (`rucket.jobs.access_logs`). Gateways also use this class to
+    count the lines that they drop.
     """
 
     def __init__(self) -> None:
@@ -256,24 +256,24 @@ class AccessLogMetrics:
         )
 
     def delivered(self, line_count: int) -> None:
-        """So many are in an object."""
+        """Records lines that were written to a log object."""
         self._lines.labels("delivered").inc(line_count)
 
     def refused(self, line_count: int) -> None:
-        """So many may not be delivered, and are gone."""
+        """Records lines that were discarded because delivery is not permitted."""
         self._lines.labels("refused").inc(line_count)
 
     def waits(self, age_s: float) -> None:
-        """The oldest one is so old."""
+        """Sets the age of the oldest undelivered line."""
         self._age.set(age_s)
 
     def dropped(self, line_count: int) -> None:
-        """So many had no room to wait in."""
+        """Records lines that were dropped because the spool was full."""
         self._lines.labels("dropped").inc(line_count)
 
 
 class LifecycleMetrics:
-    """The actions of lifecycle rules (`rucket.jobs.lifecycle`)."""
+    """Metrics for lifecycle actions (`rucket.jobs.lifecycle`)."""
 
     def __init__(self) -> None:
         self._actions = counter(
@@ -284,7 +284,7 @@ class LifecycleMetrics:
         )
 
     def acted(self, action: str) -> None:
-        """Counts one."""
+        """Records a lifecycle action."""
         self._actions.labels(action).inc()
 
 
@@ -302,6 +302,6 @@ class RotationMetrics:
         )
 
     def looked_at(self, row_count: int, rewrapped_count: int) -> None:
-        """Rows were seen, and data keys brought under the active key."""
+        """Records the rows scanned and the data keys rewrapped under the active master key."""
         self._rows.inc(row_count)
         self._rewrapped.inc(rewrapped_count)

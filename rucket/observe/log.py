@@ -1,13 +1,13 @@
-"""The log: one line an event, on standard error, pretty for people or JSON for machines.
+"""The server log. Writes a line per event to standard error, as readable text or JSON.
 
-Every line carries the time (UTC), the level, the process (``gateway-0``) and the event; a request's
-lines carry its ``request_id``, which the caller binds::
+Every line contains the time (UTC), the level, the process name (``gateway-0``) and the event. Lines
+about a request also contain the ``request_id``, which the caller binds::
 
     log = get_logger(__name__).bind(request_id=request_id)
     log.warning("blob is corrupt", blob_id=blob_id)
 
-What libraries write through the standard library's ``logging`` comes out in the same form. Lines of
-several processes don't mix: each is one write. The access log is
+Messages that libraries log through the standard ``logging`` module have the same format. Each line
+is a single write, so lines from different processes do not interleave. The access log is in
 `rucket.daemon.telemetry.access_log`.
 """
 
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 @contextlib.contextmanager
 def _without(library: str) -> Iterator[None]:
-    """Has what is imported here not find `library`, unless it is loaded already."""
+    """Hides `library` from imports inside the block, unless the library is already loaded."""
     if library in sys.modules:
         yield
         return
@@ -40,7 +40,8 @@ def _without(library: str) -> Iterator[None]:
         del sys.modules[library]
 
 
-# It loads rich, the tenth part of all that a server loads, for a renderer that we don't use.
+# structlog imports rich for a renderer that Rucket does not use. That import would be a tenth of
+# everything the server loads.
 with _without("rich"):
     import structlog
     from structlog.typing import FilteringBoundLogger
@@ -61,31 +62,31 @@ _COLOR_END: Final = "\x1b[0m"
 
 
 def get_logger(name: str) -> Logger:
-    """A logger for the module `name`.
+    """Returns a logger for the module `name`.
 
-    It may be had before `configure_logging`, but `bind` only afterwards: what is bound stays as
-    logging was configured then.
+    A logger can be created before `configure_logging`, but call `bind` only afterwards. A bound
+    logger keeps the configuration that was in effect when it was bound.
     """
     return cast("Logger", structlog.get_logger(module=name))
 
 
 def process_name() -> str:
-    """The name that this process's lines carry (``gateway-0``); empty before it has one."""
+    """Returns the process name used in log lines (``gateway-0``), or an empty string if unset."""
     return _process_names[-1] if _process_names else ""
 
 
 def name_log_lines(process: str) -> None:
-    """Gives this process's lines a name: another one, where it was forked from one that logs."""
+    """Sets the process name used in log lines, replacing any name inherited through a fork."""
     _process_names.append(process)
 
 
 def configure_logging(level: str, *, pretty: bool, process: str) -> None:
-    """Says how this process logs. To be called once, before anything is logged.
+    """Configures logging for this process. Call once, before anything is logged.
 
     Args:
         level: debug, info, warning or error.
-        pretty: lines for people; else JSON.
-        process: the name that every line carries.
+        pretty: True for human-readable lines, False for JSON.
+        process: the process name to include in every line.
     """
     name_log_lines(process)
     threshold = _LEVELS[level]
@@ -106,12 +107,13 @@ def configure_logging(level: str, *, pretty: bool, process: str) -> None:
     )
     logging.basicConfig(level=threshold, handlers=[_FromStandardLibrary()], force=True)
     logging.captureWarnings(capture=True)
-    # It warns of every form that isn't one, which is the client's mistake and in the access log.
+    # The library warns about every malformed form. That is a client error, which the access log
+    # already records.
     logging.getLogger("python_multipart").setLevel(logging.ERROR)
 
 
 class _StandardError:
-    """Where structlog's lines end. A log that can't be written must not stop the server."""
+    """The output of structlog. Ignores write errors, which must not stop the server."""
 
     def __init__(self, *_arguments: object) -> None:
         pass
@@ -124,7 +126,7 @@ class _StandardError:
 
 
 class _FromStandardLibrary(logging.Handler):
-    """Hands on what libraries log."""
+    """Forwards records from the standard ``logging`` module to structlog."""
 
     def emit(self, record: logging.LogRecord) -> None:
         logger = get_logger(record.name)
@@ -161,6 +163,6 @@ def _render_pretty(*, in_color: bool) -> Any:
 
 
 def _printable(value: object) -> str:
-    """The value in one line: what a client sent must not look like lines of ours."""
+    """Escapes unprintable characters, so that client input cannot forge log lines."""
     text = str(value)
     return text if text.isprintable() else ascii(text)[1:-1]

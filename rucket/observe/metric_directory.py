@@ -1,8 +1,8 @@
-"""The directory where the processes of a server leave their metrics; who knows no metric.
+"""Manages the directory in which the server's processes store their metric files.
 
-Each process maps files of its own, named after its place (``gateway-0``) and not after its pid: the
-process that takes over a place goes on counting where the last one was killed, so that counters
-never fall and files don't pile up. Only what is true as long as a process lives goes with it.
+Each process maps its own files, which are named after its slot (``gateway-0``) instead of its PID.
+A restarted process therefore continues from its predecessor's values, so counters never decrease
+and files do not accumulate. Only live gauges are removed when a process exits.
 """
 
 from __future__ import annotations
@@ -12,23 +12,23 @@ from pathlib import Path
 from typing import Final
 
 DIRECTORY: Final = Path("run", "metrics")
-"""Below the data directory."""
+"""The path of the directory, relative to the data directory."""
 
 _logger = logging.getLogger(__name__)
 
 
 def empty_metric_directory(directory: Path) -> None:
-    """Makes the directory, and drops what an earlier run of the server left there."""
+    """Creates the directory and deletes the metric files of a previous server run."""
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     for path in directory.glob("*.db"):
         path.unlink()
 
 
 def forget_process(directory: Path, name: str) -> None:
-    """Drops what is only true as long as the process at the place `name` lives.
+    """Deletes the live gauges of the exited process `name`.
 
-    Where the disk lets nobody remove anything, that is still said: whoever looks after processes
-    has to go on then, and a process that takes over the place says something newer.
+    If a file cannot be deleted, the stale values remain until the replacement process overwrites
+    them. The error is only logged, because the supervisor must keep running.
     """
     for path in directory.glob(f"gauge_live*_{name}.db"):
         try:

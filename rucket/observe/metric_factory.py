@@ -1,5 +1,7 @@
-"""Makes metrics, with less to say for each than the library needs. None is in a registry: the
-processes of a server leave their values in files, which `metrics_server` reads.
+"""Shorthand constructors for Prometheus metrics.
+
+The metrics are not added to a registry. Each server process writes its values to files, which
+`metrics_server` reads.
 """
 
 from __future__ import annotations
@@ -12,19 +14,19 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 Mode: TypeAlias = Literal["max", "mostrecent", "livemostrecent", "livesum"]
-"""Which value of a gauge counts, of all processes that have one."""
+"""Determines how a gauge's values from several processes are combined."""
 
 
 def counter(name: str, text: str, *labels: str) -> Counter:
-    """A counter; `text` is its help."""
+    """Creates a counter with the help string `text`."""
     return Counter(name, text, labels, registry=None)
 
 
 def gauge(name: str, text: str, *labels: str, mode: Mode = "mostrecent") -> Gauge:
-    """A gauge; `text` is its help."""
+    """Creates a gauge with the help string `text`."""
     return Gauge(name, text, labels, registry=None, multiprocess_mode=mode)
 
 
 def histogram(name: str, text: str, *labels: str, buckets: Sequence[float]) -> Histogram:
-    """A histogram; `text` is its help."""
+    """Creates a histogram with the help string `text`."""
     return Histogram(name, text, labels, registry=None, buckets=buckets)

@@ -1,8 +1,8 @@
-"""Makes this process leave its metrics in the server's metric directory.
+"""Stores the metrics of this process in the server's metric directory.
 
-Source: prometheus-client, "Multiprocess Mode". That library looks for its environment variable when
-it is imported, which would make the order of imports matter; so the kind of value is set here, and
-metrics are constructed afterwards, never at import.
+prometheus-client reads its multiprocess environment variable at import time, which would make the
+import order significant. This module sets the value class explicitly instead, so metrics must be
+constructed afterwards and never at import time. Source: prometheus-client, "Multiprocess Mode".
 """
 
 from __future__ import annotations
@@ -25,9 +25,11 @@ _logger = logging.getLogger(__name__)
 
 
 class _AllocatedDict(MmapedDict):
-    """A file whose blocks are there before they are written to through memory: where the device has
-    no room for one, that would kill the process (SIGBUS). Where the disk refuses, at the start or
-    when there is more to keep, the metrics go on in memory: a process does its work without them.
+    """A memory-mapped metric file whose blocks are preallocated.
+
+    Without preallocation, writing to the mapping on a full device would kill the process with
+    SIGBUS. If the file cannot be created or extended, the metrics move to memory and the process
+    continues.
     """
 
     def __init__(self, filename: str, read_mode: bool = False) -> None:  # noqa: FBT001, FBT002 -- the library's
@@ -41,7 +43,8 @@ class _AllocatedDict(MmapedDict):
             super().__init__(_unkept(error))  # type: ignore[no-untyped-call]
 
     def _init_value(self, key: str) -> None:
-        # Longer than any entry: the library would only make the file longer.
+        # The margin exceeds any entry's overhead. The library would extend the file without
+        # allocating blocks.
         if self._used + len(key.encode()) + 64 > self._capacity:
             try:
                 _allocate(self._fname, 2 * self._capacity)
@@ -66,19 +69,20 @@ def _allocate(filename: str, size_bytes: int) -> None:
 
 
 def _unkept(error: OSError) -> str:
-    """The path of a new file in memory, which lives as long as this process."""
+    """Returns the path of a new in-memory file that exists until this process exits."""
     _logger.warning("metrics of this process can't be kept: %s", error)
     return f"/proc/self/fd/{create_memory_file('metrics')}"
 
 
 def join_metric_files(directory: str, name: str, role: str) -> None:
-    """Keeps the metrics constructed from now on in files of the place `name`; where the disk
-    refuses one, in memory, where nobody asks.
+    """Stores all metrics constructed after this call in the files of the process slot `name`.
+
+    If a file cannot be written, its metrics stay in memory and are not exported.
 
     Args:
-        directory: of the metrics; empty to keep them in memory, where nobody asks.
-        name: the place of this process. Never two at a time have the same.
-        role: counted in ``rucket_process_up``.
+        directory: the metric directory. If empty, metrics stay in memory and are not exported.
+        name: the slot of this process, which must be unique among running processes.
+        role: the label under which ``rucket_process_up`` counts this process.
     """
     assert "_" not in name, "prometheus-client splits file names at underscores"
     if not directory:

@@ -1,6 +1,6 @@
-"""Metrics of requests (gateways), the log (node), the store (maintenance), and traces.
+"""Metrics for requests (gateways), the WAL (node), stored data (maintenance) and traces.
 
-Metrics are constructed by whoever measures, after `metric_files.join_metric_files`.
+The process that reports a metric constructs it, after calling `metric_files.join_metric_files`.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 FOLD_INTERVAL_S: Final = 1.0
-"""How often `RequestMetrics.fold` wants to be called."""
+"""The interval at which `RequestMetrics.fold` should be called."""
 
 REQUEST_DURATIONS_S: Final = (
     *(0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5),
@@ -34,10 +34,10 @@ BATCH_ENTRIES: Final = (1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.
 
 
 class RequestMetrics:
-    """Requests of a gateway process.
+    """Request metrics for a gateway process.
 
-    `observe` is called for every request and only adds to plain dictionaries; `fold` moves the sums
-    into the metrics. Both belong on the same thread.
+    `observe` runs for every request and only updates plain dictionaries. `fold` transfers the
+    totals to the Prometheus metrics. Call both methods from the same thread.
     """
 
     def __init__(self) -> None:
@@ -77,7 +77,7 @@ class RequestMetrics:
         response_bytes: int,
         error_code: str,
     ) -> None:
-        """Counts a request; `error_code` is empty where there was no error."""
+        """Records a request. `error_code` is empty if the request succeeded."""
         requests = self._requests
         kind = (operation, status)
         requests[kind] = requests.get(kind, 0) + 1
@@ -92,7 +92,7 @@ class RequestMetrics:
             self._errors[error_code] = self._errors.get(error_code, 0) + 1
 
     def fold(self) -> None:
-        """Moves what was observed since the last call into the metrics."""
+        """Adds the observations since the last call to the Prometheus metrics."""
         for (operation, status), count in self._requests.items():
             self._requests_total.labels(operation, str(status)).inc(count)
         for operation, durations in self._durations.items():
@@ -106,7 +106,7 @@ class RequestMetrics:
 
 
 class _Durations:
-    """Durations of an operation, sorted into the buckets of the histogram and one beyond."""
+    """An operation's request durations, counted per histogram bucket plus an overflow bucket."""
 
     __slots__ = ("counts", "sum_s")
 
@@ -115,7 +115,7 @@ class _Durations:
         self.sum_s = 0.0
 
     def add_to(self, histogram: Histogram) -> None:
-        # The library has no way to add many observations at once; a test watches its inside.
+        # The library has no API for bulk observations. A test checks these private attributes.
         for bucket, count in zip(histogram._buckets, self.counts, strict=True):  # noqa: SLF001
             if count:
                 bucket.inc(count)
@@ -123,7 +123,7 @@ class _Durations:
 
 
 class WalMetrics:
-    """The log of a node process. Each method is called on one thread at a time."""
+    """Metrics for the write-ahead log. Each method is called by a single thread at a time."""
 
     def __init__(self) -> None:
         self._appends_total = counter("rucket_wal_appends_total", "Entries written to the log.")
@@ -158,29 +158,29 @@ class WalMetrics:
         )
 
     def batch_written(self, entry_count: int, size_bytes: int, pending_count: int) -> None:
-        """A batch is in the log; so many commands wait for the next one."""
+        """Records a written batch and the number of commands waiting for the next batch."""
         self._appends_total.inc(entry_count)
         self._bytes_total.inc(size_bytes)
         self._batch_entries.observe(entry_count)
         self._pending.set(pending_count)
 
     def synced(self, duration_s: float) -> None:
-        """The log has been synced."""
+        """Records the duration of a WAL sync."""
         self._fsync_duration_seconds.observe(duration_s)
 
     def unsynced(self, entry_count: int, size_bytes: int) -> None:
-        """So much is written, and not yet synced."""
+        """Sets the number of entries and bytes that are written but not yet synced."""
         self._unsynced_entries.set(entry_count)
         self._unsynced_bytes.set(size_bytes)
 
     def segments(self, count: int, size_bytes: int) -> None:
-        """The log has so many segments, which take so much room, about."""
+        """Sets the number of WAL segments and their approximate total size."""
         self._segments.set(count)
         self._size_bytes.set(size_bytes)
 
 
 class TraceMetrics:
-    """The fate of the spans of a process's traces."""
+    """Counts the outcomes of exporting this process's trace spans."""
 
     def __init__(self) -> None:
         self._spans_total = counter(
@@ -191,7 +191,7 @@ class TraceMetrics:
         )
 
     def add(self, outcome: Literal["sent", "refused", "dropped"], count: int) -> None:
-        """So many spans have come to that end."""
+        """Records `count` spans with the given outcome."""
         if count:
             self._spans_total.labels(outcome).inc(count)
 
@@ -201,8 +201,8 @@ class StoredCounts:
     """The totals of a store.
 
     Attributes:
-        object_count: versions that can be read.
-        upload_count: multipart uploads begun and neither completed nor aborted.
+        object_count: the number of readable versions.
+        upload_count: the number of multipart uploads in progress.
     """
 
     bucket_count: int
@@ -212,17 +212,17 @@ class StoredCounts:
 
 
 class StoredMetrics(Collector):
-    """The totals of stored data, asked for when the metrics are read.
+    """Collects the totals of stored data on each scrape.
 
     Args:
-        count: gives the counts; called on the metrics server's thread, and cheap.
+        count: returns the totals. Runs on the metrics thread and must be cheap.
     """
 
     def __init__(self, count: Callable[[], StoredCounts]) -> None:
         self._count = count
 
     def collect(self) -> Iterator[GaugeMetricFamily]:
-        """The gauges."""
+        """Yields the bucket, object, byte and upload totals."""
         counts = self._count()
         yield GaugeMetricFamily("rucket_buckets_total", "Buckets.", counts.bucket_count)
         yield GaugeMetricFamily("rucket_objects_total", "Objects.", counts.object_count)

@@ -1,7 +1,7 @@
-"""``GET /metrics`` and nothing else, over HTTP/1.0, on a thread of its own.
+"""A minimal HTTP/1.0 server for ``GET /metrics`` that runs on a dedicated thread.
 
-One client at a time, each with bounded patience: whoever sends slowly or too much is cut off, so
-that the server's own work never waits for the one who watches.
+The server handles one client at a time and disconnects clients that send too slowly or too much. A
+monitoring client therefore never blocks the rest of the process.
 """
 
 from __future__ import annotations
@@ -36,15 +36,15 @@ _log = get_logger(__name__)
 
 
 def process_metrics(directory: Path) -> Collector:
-    """The metrics that all processes of the server leave in `directory`, added up."""
+    """Returns a collector that aggregates the metric files of all processes in `directory`."""
     return MultiProcessCollector(None, str(directory))  # type: ignore[no-untyped-call]
 
 
 def serve_metrics(host: str, port: int, sources: Sequence[Collector]) -> MetricsServer:
-    """Starts to serve what `sources` have.
+    """Starts serving the metrics from `sources`.
 
     Raises:
-        OperatingError: the address can't be listened on.
+        OperatingError: the server cannot listen on the address.
     """
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     try:
@@ -58,10 +58,10 @@ def serve_metrics(host: str, port: int, sources: Sequence[Collector]) -> Metrics
 
 
 class MetricsServer:
-    """A running server of metrics.
+    """A running metrics server.
 
     Args:
-        listener: where clients come in; the server's from now on.
+        listener: the listening socket, which the server takes ownership of.
     """
 
     def __init__(self, listener: socket.socket, registry: CollectorRegistry) -> None:
@@ -72,11 +72,11 @@ class MetricsServer:
 
     @property
     def port(self) -> int:
-        """Where it listens."""
+        """The port that the server listens on."""
         return int(self._listener.getsockname()[1])
 
     def close(self) -> None:
-        """Takes no more clients; returns when the last one has its answer."""
+        """Stops accepting connections and waits for the current response to finish."""
         with contextlib.suppress(OSError):
             self._listener.shutdown(socket.SHUT_RDWR)  # wakes up the thread
         self._thread.join()
@@ -86,7 +86,7 @@ class MetricsServer:
         while True:
             try:
                 client, _ = self._listener.accept()
-            except OSError:  # closed
+            except OSError:  # the listener was closed
                 return
             with client, contextlib.suppress(OSError):
                 self._serve(client)
@@ -119,7 +119,7 @@ class MetricsServer:
 
 
 def _receive_request_line(client: socket.socket) -> str | None:
-    """The first line of a request, once its head is complete; None for anything else."""
+    """Reads the request headers and returns the request line, or None if they are incomplete."""
     client.settimeout(RECEIVE_TIMEOUT_S)
     head = b""
     for _ in range(RECEIVES_MAX):

@@ -1,4 +1,4 @@
-"""Spans as OTLP has them, in JSON. Source: opentelemetry.io/docs/specs/otlp, ``trace.proto``."""
+"""The OTLP/JSON encoding of spans. Source: opentelemetry.io/docs/specs/otlp, ``trace.proto``."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _ERROR: Final = 2
 
 
 class _PartialSuccess(msgspec.Struct, rename="camel"):
-    rejected_spans: str | int = 0  # 64 bits, which JSON has as a text
+    rejected_spans: str | int = 0  # OTLP/JSON encodes 64-bit integers as strings
 
 
 class _Answer(msgspec.Struct, rename="camel"):
@@ -25,10 +25,10 @@ class _Answer(msgspec.Struct, rename="camel"):
 
 
 def encode_spans(resource: Mapping[str, Attribute], spans: Sequence[FinishedSpan]) -> bytes:
-    """An ``ExportTraceServiceRequest``.
+    """Encodes spans as an ``ExportTraceServiceRequest``.
 
     Args:
-        resource: attributes of whoever made the spans.
+        resource: the attributes of the process that produced the spans.
     """
     scope = {"scope": {"name": _SCOPE}, "spans": [_encoded(span) for span in spans]}
     made = {"resource": {"attributes": _attributes(resource)}, "scopeSpans": [scope]}
@@ -36,7 +36,9 @@ def encode_spans(resource: Mapping[str, Attribute], spans: Sequence[FinishedSpan
 
 
 def refused_count(answer: bytes) -> int:
-    """How many spans an ``ExportTraceServiceResponse`` refuses; 0 where it doesn't say."""
+    """Returns the number of spans that an ``ExportTraceServiceResponse`` rejects, or 0 if
+    absent.
+    """
     try:
         return int(msgspec.json.decode(answer, type=_Answer).partial_success.rejected_spans)
     except (ValueError, RecursionError):

@@ -1,6 +1,6 @@
-"""Keeps secrets out of the log: values under telling names, and telling pieces of text.
+"""Redacts secrets from log events, based on field names and on patterns in strings.
 
-A net under the tightrope: code that logs does not hand over secrets in the first place.
+This is only a safety net. Code must not pass secrets to the logger in the first place.
 """
 
 from __future__ import annotations
@@ -35,19 +35,19 @@ _PAIR_IN_TEXT = re.compile(
 
 
 def redact_event(_logger: object, _method: str, event: MutableMapping[str, Any]) -> Any:
-    """A structlog processor: the event without secrets."""
+    """A structlog processor that redacts the secrets in an event."""
     return {name: _redacted(name, value, depth=0) for name, value in event.items()}
 
 
 def redact_text(text: str) -> str:
-    """`text` without the values of authorization headers, signatures and secrets in it."""
+    """Redacts authorization headers, signatures and secrets in `text`."""
     return _PAIR_IN_TEXT.sub(rf"\1{STARS}", _HEADER_IN_TEXT.sub(rf"\1{STARS}", text))
 
 
 def redact_target(target: str) -> str:
-    """A path and query without the values of parameters that hold signatures, keys or passwords.
+    """Redacts the query parameters that hold signatures, keys or passwords in a request target.
 
-    Not by `redact_text`, whose regular expressions take as long as the rest of a request's S3.
+    This avoids `redact_text`, whose regular expressions take as long as the rest of an S3 request.
     """
     path, mark, query = target.partition("?")
     if not mark:
@@ -61,7 +61,7 @@ def redact_target(target: str) -> str:
 
 def _has_secret(parameter: str) -> bool:
     name = parameter.partition("=")[0]
-    if "%" in name:  # it is decoded before it is looked at
+    if "%" in name:  # the server decodes parameter names before matching them
         name = unquote(name)
     name = name.lower()
     return any(telling in name for telling in _TELLING_PARAMETERS)

@@ -15,13 +15,15 @@ if TYPE_CHECKING:
 
 
 class RepairMetrics:
-    """Missing replicas and fragments, of this node (`rucket.cluster.blobs.replica_repair`) and of
-    others that are away (`rucket.cluster.blobs.missing_replicas`); excess copies
-    (`rucket.cluster.blobs.surplus_replicas`); re-encoding (`rucket.jobs.reencoding`).
+    """Metrics for missing and surplus replicas and fragments, and for re-encoding.
+
+    The values come from `rucket.cluster.blobs.replica_repair` (this node),
+    `rucket.cluster.blobs.missing_replicas` (nodes that are down),
+    `rucket.cluster.blobs.surplus_replicas` and `rucket.jobs.reencoding`.
 
     Args:
-        tell: receives the report of this node at the start, and whenever the report changes.
-        tell_absent: is told how much nodes lack that are away, by name.
+        tell: receives this node's report at startup and whenever the report changes.
+        tell_absent: receives the number of missing blobs for each node that is down.
     """
 
     def __init__(
@@ -101,35 +103,35 @@ class RepairMetrics:
             self._publish(work=work, counted_placement=counted_placement)
 
     def are_absent(self, by_node: Mapping[str, int], charged: int) -> None:
-        """So many blobs lack the copy or fragment of each node that is away. Of all these, this
-        node answers for `charged`, others for the rest.
+        """Records the number of blobs that lack a replica or fragment on each node that is down.
+        This node reports `charged` of these blobs, and its peers report the rest.
         """
         self._absent_count = charged
         self._missing_blobs.set(self._missing_count + charged)
         self._tell_absent(dict(by_node))
 
     def is_unfit(self, blob_count: int) -> None:
-        """So many blobs are still to be re-encoded. In the backlog they count as missing."""
+        """Records the number of blobs awaiting re-encoding. The backlog counts them as missing."""
         self._unfit.set(blob_count)
         self._unfit_count = blob_count
         self._note(missing_blobs=self._missing_count + blob_count)
 
     def refitted(self, size_bytes: int) -> None:
-        """A blob was re-encoded."""
+        """Records that a blob was re-encoded."""
         self._refitted_bytes.inc(size_bytes)
 
     def is_surplus(self, blob_count: int) -> None:
-        """So many blobs are here that should be elsewhere, and aren't there yet."""
+        """Records the number of local blobs that belong on other nodes and have not moved yet."""
         self._surplus.set(blob_count)
         self._note(surplus_blobs=blob_count)
 
     def fetched(self, size_bytes: int) -> None:
-        """A blob was got from another node."""
+        """Records that a blob was fetched from another node."""
         self._fetched_blobs.inc()
         self._fetched_bytes.inc(size_bytes)
 
     def lost(self) -> None:
-        """A blob that is needed is on no node."""
+        """Records that a referenced blob exists on no node."""
         self._lost.inc()
 
     def are_unrecoverable(self, blob_count: int) -> None:
@@ -142,8 +144,8 @@ class RepairMetrics:
             self._publish(down=tuple(sorted(down)), has_storage=has_storage)
 
     def is_behind_by(self, record_count: int) -> None:
-        """So many records of the log are still to be looked at, and one more until all that should
-        be here was compared with what is.
+        """Records the number of unchecked log records, plus 1 until the full comparison of expected
+        and stored blobs has finished.
         """
         self._backlog.set(record_count)
         self._note(unseen_records=record_count)

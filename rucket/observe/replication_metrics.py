@@ -1,4 +1,4 @@
-"""How replication goes, to other regions and of buckets; measured by the maintenance process."""
+"""Metrics for multi-region and bucket replication, reported by the maintenance process."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from typing import Final
 from rucket.observe.metric_factory import counter, gauge
 
 LOCAL: Final = "local"
-"""The label of this server, as a target."""
+"""The target label for the local server."""
 
 _STATES: Final = ("following", "filling", "waiting", "unreachable", "refused")
 
 
 class RegionMetrics:
-    """The streams to other regions (`rucket.jobs.region_replication`)."""
+    """Metrics for the replication streams to other regions (`rucket.jobs.region_replication`)."""
 
     def __init__(self) -> None:
         self._sent = counter(
@@ -47,30 +47,30 @@ class RegionMetrics:
         )
 
     def sent(self, region: str, change_count: int) -> None:
-        """Changes have arrived."""
+        """Records changes that the region has accepted."""
         self._sent.labels(region).inc(change_count)
 
     def is_behind_by(self, region: str, record_count: int, lag_s: float) -> None:
-        """The backlog: records of the log that aren't sent yet, and the age of the oldest."""
+        """Sets the number of unsent log records and the age of the oldest unsent record."""
         self._records.labels(region).set(record_count)
         self._lag.labels(region).set(lag_s)
 
     def clock_differs(self, region: str, ahead_ms: int) -> None:
-        """This region's clock is ahead by so much, or behind."""
+        """Sets how far the local clock is ahead of the region's clock. Negative means behind."""
         self._ahead.labels(region).set(ahead_ms / 1000)
 
     def is_in(self, region: str, state: str) -> None:
-        """The stream is in this state now."""
+        """Sets the current state of the stream."""
         for each in _STATES:
             self._state.labels(region, each).set(each == state)
 
     def waits(self, region: str) -> None:
-        """A change has to wait for the other region's clock."""
+        """Records that a change had to wait for the other region's clock."""
         self._waits.labels(region).inc()
 
 
 class ReplicationMetrics:
-    """The replication of buckets, by target."""
+    """Bucket replication metrics, labeled by target."""
 
     def __init__(self) -> None:
         self.sent = counter(
@@ -103,12 +103,12 @@ class ReplicationMetrics:
         )
 
     def of_target(self, name: str) -> TargetMetrics:
-        """The metrics of a target; without a name, it is this server."""
+        """Returns the metrics for a target. An empty name means the local server."""
         return TargetMetrics(self, name or LOCAL)
 
 
 class TargetMetrics:
-    """Replication to one target (`rucket.jobs.bucket_replication`)."""
+    """Replication metrics for a single target (`rucket.jobs.bucket_replication`)."""
 
     def __init__(self, metrics: ReplicationMetrics, target: str) -> None:
         self._sent = metrics.sent.labels(target)
@@ -119,19 +119,19 @@ class TargetMetrics:
         self._lag = metrics.lag.labels(target)
 
     def sent(self, size_bytes: int) -> None:
-        """A version is there."""
+        """Records that a version was replicated."""
         self._sent.inc()
         self._sent_bytes.inc(size_bytes)
 
     def failed(self) -> None:
-        """The target has refused a version for good."""
+        """Records that the target permanently rejected a version."""
         self._failed.inc()
 
     def is_away(self) -> None:
-        """The target didn't answer, or couldn't; it is asked again."""
+        """Records that the target was unreachable or failed. The request will be retried."""
         self._away.inc()
 
     def is_behind(self, record_count: int, lag_s: float) -> None:
-        """The backlog: records of the log that aren't looked at yet, and the age of the first."""
+        """Sets the number of unprocessed log records and the age of the oldest such record."""
         self._waiting.set(record_count)
         self._lag.set(lag_s)

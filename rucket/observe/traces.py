@@ -1,10 +1,9 @@
-"""Traces of requests: which are traced, their spans, and the queue of those that are over.
+"""Request tracing: sampling, span recording and the queue of finished spans.
 
-A request that comes with a ``traceparent`` belongs to that trace, and is recorded if the trace is;
-of the others a share begins traces of their own. What is over waits in a bounded queue until
-somebody takes it away; when that is full, spans are dropped and counted, and no request waits.
-
-Source: W3C Trace Context, level 2 (www.w3.org/TR/trace-context-2).
+A request with a ``traceparent`` header joins that trace and is recorded if the trace is sampled. A
+configurable fraction of the remaining requests start new traces. Finished spans wait in a bounded
+queue until they are exported. When the queue is full, spans are dropped and counted, so requests
+never block. Source: W3C Trace Context, level 2 (www.w3.org/TR/trace-context-2).
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ TEXT_LENGTH_MAX: Final = 1024
 
 _TRACE_ID_SIZE_BYTES: Final = 16
 _SPAN_ID_SIZE_BYTES: Final = 8
-_RANDOM_SIZE_BYTES: Final = 7  # of a trace's id, at its end: what samplers go by
+_RANDOM_SIZE_BYTES: Final = 7  # the trailing bytes of a trace ID, which samplers use
 _SAMPLED: Final = 1
 _NS_PER_S: Final = 1_000_000_000
 _MS_PER_S: Final = 1000
@@ -43,7 +42,7 @@ _PARENT = re.compile(
 
 
 class TraceParent(NamedTuple):
-    """The span of another program that a request comes from; ids in hexadecimal."""
+    """The remote parent span of a request. The IDs are hexadecimal."""
 
     trace_id: str
     span_id: str
@@ -51,7 +50,9 @@ class TraceParent(NamedTuple):
 
 
 def read_trace_parent(text: str) -> TraceParent | None:
-    """The fields of a ``traceparent``; None where it can't be understood, as if there were none."""
+    """Parses a ``traceparent`` header. Returns None for an invalid header, which is then
+    ignored.
+    """
     found = _PARENT.fullmatch(text)
     if found is None:
         return None
@@ -63,22 +64,22 @@ def read_trace_parent(text: str) -> TraceParent | None:
 
 @enum.unique
 class SpanKind(enum.IntEnum):
-    """The side of a call that a span is on, by OTLP's numbers."""
+    """The role of a span in a call. The values are the OTLP enum numbers."""
 
     SERVER = 2
-    """It answers another program."""
+    """The span handles a request from another program."""
 
     CLIENT = 3
-    """It waits for another program, or another process."""
+    """The span waits for another program or process."""
 
 
 class FinishedSpan(NamedTuple):
-    """A span that is over.
+    """A span that has ended.
 
     Attributes:
-        parent_id: empty for the first one of a trace.
-        started_ns, ended_ns: since the epoch.
-        error: what kind of failure it was; empty for none.
+        parent_id: empty for the root span of a trace.
+        started_ns, ended_ns: nanoseconds since the Unix epoch.
+        error: the type of the failure, or empty on success.
     """
 
     trace_id: str
@@ -93,7 +94,7 @@ class FinishedSpan(NamedTuple):
 
 
 class SpanQueue:
-    """Spans that are over and haven't been sent yet. On any thread."""
+    """A thread-safe queue of finished spans that are awaiting export."""
 
     def __init__(self, count_max: int = SPANS_MAX) -> None:
         self._count_max = count_max
@@ -102,7 +103,7 @@ class SpanQueue:
         self._lock = threading.Lock()
 
     def add(self, span: FinishedSpan) -> None:
-        """Puts a span behind the others, or drops it. Doesn't wait."""
+        """Appends a span, or drops it if the queue is full. Never blocks."""
         with self._lock:
             if len(self._spans) < self._count_max:
                 self._spans.append(span)
@@ -110,28 +111,28 @@ class SpanQueue:
                 self._dropped_count += 1
 
     def first(self, count_max: int) -> list[FinishedSpan]:
-        """The oldest ones, which stay."""
+        """Returns the oldest spans without removing them."""
         with self._lock:
             return list(islice(self._spans, count_max))
 
     def remove(self, count: int) -> None:
-        """Takes the oldest ones away."""
+        """Removes the `count` oldest spans."""
         with self._lock:
             for _ in range(count):
                 self._spans.popleft()
 
     def take_dropped_count(self) -> int:
-        """How many were dropped since the last call."""
+        """Returns the number of spans dropped since the last call."""
         with self._lock:
             count, self._dropped_count = self._dropped_count, 0
         return count
 
 
 class RecordedSpan(Span):
-    """A span that is kept.
+    """A sampled span, which is queued for export when it ends.
 
     Attributes:
-        name: may change until it is over, as `attributes`.
+        name: the span's name. Both `name` and `attributes` may change until the span ends.
     """
 
     __slots__ = (
@@ -195,7 +196,7 @@ class RecordedSpan(Span):
 
 
 def _cut(value: Attribute) -> Attribute:
-    """A client may have sent anything."""
+    """Truncates a string value, because clients can send values of any length."""
     return value[:TEXT_LENGTH_MAX] if isinstance(value, str) else value
 
 
@@ -203,7 +204,7 @@ class Tracer:
     """Decides which requests are traced.
 
     Args:
-        sample_ratio: the share of requests without a trace that begin one, 0 to 1.
+        sample_ratio: the fraction of requests without a parent trace that start a trace, 0 to 1.
     """
 
     def __init__(self, clock: Clock, random: Random, queue: SpanQueue, sample_ratio: float) -> None:
@@ -215,11 +216,11 @@ class Tracer:
     def begin_request(
         self, name: str, trace_parent: str, *, may_be_first: bool
     ) -> RecordedSpan | None:
-        """The span of a request that has come in; None if it isn't traced.
+        """Starts the span for an incoming request, or returns None if the request is not traced.
 
         Args:
-            trace_parent: what the request has in that header; empty for nothing.
-            may_be_first: whether it may begin a trace of its own.
+            trace_parent: the request's ``traceparent`` header, or an empty string.
+            may_be_first: whether the request may start a new trace.
         """
         parent = read_trace_parent(trace_parent) if trace_parent else None
         if parent is None and may_be_first:
@@ -229,8 +230,8 @@ class Tracer:
         return self._begin(name, SpanKind.SERVER, parent, {})
 
     def begin_trace(self, name: str, attributes: Mapping[str, Attribute]) -> Span:
-        """The first span of a trace, for a call that no request has asked for. A share of them is
-        recorded as of requests.
+        """Starts the root span for a call that is not part of a request. Such calls are sampled at
+        the same ratio as requests.
         """
         parent = self._new_trace()
         if not parent.is_sampled:
@@ -245,13 +246,13 @@ class Tracer:
     def _begin(
         self, name: str, kind: SpanKind, parent: TraceParent, attributes: Mapping[str, Attribute]
     ) -> RecordedSpan:
-        # Clocks may step while a request runs: its spans have the time that it began at.
+        # The wall clock may step during a request, so all its spans use the offset from its start.
         epoch_s = self.clock.wall_ms() / _MS_PER_S - self.clock.monotonic_s()
         return RecordedSpan(self, name, kind, parent.trace_id, parent.span_id, epoch_s, attributes)
 
 
 class BackgroundWork(Span):
-    """Work outside of requests: each call in it may begin a trace."""
+    """The parent span for background work. Each call under this span may start a new trace."""
 
     def __init__(self, tracer: Tracer) -> None:
         self._tracer = tracer
@@ -267,4 +268,4 @@ class BackgroundWork(Span):
 
     @override
     def end(self, error: str = "") -> None:
-        """It has none."""
+        """Does nothing, because background work never ends."""

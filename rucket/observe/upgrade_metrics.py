@@ -1,4 +1,4 @@
-"""Whether the upgrade to this release is finished; measured by the node process."""
+"""Reports whether the upgrade to this release is finalized. Runs in the node process."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from rucket.observe.metric_factory import gauge
 
 
 class UpgradeMetrics:
-    """One gauge, for servers on their own and nodes of clusters."""
+    """The upgrade gauge, for both standalone servers and cluster nodes."""
 
     def __init__(self) -> None:
         self._is_unfinished = gauge(
@@ -15,5 +15,5 @@ class UpgradeMetrics:
         )
 
     def see(self, *, is_finished: bool) -> None:
-        """Takes note of how it is now."""
+        """Records whether the upgrade is finalized."""
         self._is_unfinished.set(not is_finished)

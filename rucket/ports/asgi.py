@@ -1,18 +1,18 @@
-"""Messages between an HTTP server and an application: ASGI, as far as it is used here.
+"""The subset of ASGI that connects the HTTP server to the application.
 
-Eight things are as ASGI leaves them open, or more than it has:
+Rucket extends ASGI, or settles behavior that ASGI leaves open, as follows:
 
-- `Send` raises `ClientGoneError`, an OSError, once the client has left.
-- ``http.request`` always has a ``body`` and says ``more_body``.
-- The body of ``http.request`` may be a ``bytearray``. It is the application's then. That of an
-  answer may be any buffer, which must not change any more.
-- ``http.response.start`` may hold a ``body``, as ``http.response.body`` does (nothing else follows,
-  unless it says ``more_body``): most answers are one message.
-- ``scope["rucket.is_one_too_many"]`` says that there are more connections than may be, and that
-  this is one of those that came last.
-- ``scope["rucket.tls_version"]`` is that of the connection, as ``TLSv1.3``; empty without TLS.
-- ``scope["rucket.cipher_suite"]`` is what the connection is encrypted by; empty without TLS.
-- ``scope["rucket.is_forwarded"]`` says that another region hands on what a client asked it.
+- `Send` raises `ClientGoneError`, an OSError, after the client has disconnected.
+- ``http.request`` always contains ``body`` and ``more_body``.
+- The body of ``http.request`` may be a ``bytearray``, which the application then owns. A response
+  body may be any buffer, and must not be modified after it is sent.
+- ``http.response.start`` may contain a ``body``, like ``http.response.body``. The response ends
+  there unless ``more_body`` is set, so most responses are a single message.
+- ``scope["rucket.is_one_too_many"]`` is true if the connection limit is exceeded and this
+  connection is among the newest.
+- ``scope["rucket.tls_version"]`` is the TLS version, such as ``TLSv1.3``, or empty without TLS.
+- ``scope["rucket.cipher_suite"]`` is the TLS cipher suite, or empty without TLS.
+- ``scope["rucket.is_forwarded"]`` is true for a client request that another region forwarded.
 
 Source: asgi.readthedocs.io, HTTP 2.4.
 """
@@ -38,4 +38,4 @@ FORWARDED_BUCKET: Final = "rucket.forwarded_bucket"
 
 
 class ClientGoneError(OSError):
-    """The client left before it had the whole answer."""
+    """The client disconnected before it received the whole response."""

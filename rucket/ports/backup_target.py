@@ -1,4 +1,4 @@
-"""Where backups are kept, as everything above this layer may know it: files by name."""
+"""The port for backup storage, which holds files by name."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
 
 BLOBS: Final = "blobs"
-"""The folder of blob files. It has one level of subfolders, named by two hexadecimal digits."""
+"""The folder for blob files. Its subfolders are named with two hexadecimal digits."""
 
 
 class ListedFile(NamedTuple):
@@ -27,18 +27,18 @@ class ListedFile(NamedTuple):
 
 
 class BackupTarget(Protocol):
-    """A directory, or a prefix in a bucket of another store. Names are paths with slashes. All
-    calls block, and may come from any thread.
+    """A directory, or a bucket prefix in another object store. Names are slash-separated paths. All
+    methods block and are thread-safe.
 
-    Every call raises BackupTargetError where another store doesn't answer or refuses, and
-    StorageFullError or DeviceError where a directory does.
+    Any method raises BackupTargetError if the remote store is unreachable or rejects the request. A
+    directory target raises StorageFullError or DeviceError instead.
     """
 
     def lock(self) -> AbstractContextManager[None]:
-        """A lock against other processes that change backups there.
+        """Locks the target against other processes that modify backups.
 
         Raises:
-            BackupTargetError: somebody does.
+            BackupTargetError: another process holds the lock.
         """
         ...
 
@@ -51,21 +51,20 @@ class BackupTarget(Protocol):
         ...
 
     def write(self, name: str, data: Buffer) -> None:
-        """Writes a file, in place of one of the same name: all of it or nothing. Durable on
-        return.
-        """
+        """Atomically creates or replaces a file. The file is durable on return."""
         ...
 
     def read(self, name: str, size_bytes_max: int | None = None) -> bytes:
-        """The first `size_bytes_max` bytes of a file; None: all of it.
+        """Returns the first `size_bytes_max` bytes of a file, or the whole file if the limit is
+        None.
 
         Raises:
-            FileNotFoundError: there is none.
+            FileNotFoundError: the file does not exist.
         """
         ...
 
     def list_names(self, folder: str) -> list[str]:
-        """The sorted names of all files in a folder, without the folder; empty if it is missing.
+        """Returns the sorted base names of the files in a folder. A missing folder counts as empty.
 
         Raises:
             BackupTargetError: the listing cannot be completed. A partial list is never returned.

@@ -1,4 +1,4 @@
-"""Blobs, as everything above this layer may know them: runs of bytes, written once, named by id."""
+"""The port for blob storage. A blob is an immutable sequence of bytes with an ID."""
 
 from __future__ import annotations
 
@@ -12,18 +12,18 @@ if TYPE_CHECKING:
 
 
 class BlobWriter(Protocol):
-    """A blob being written. All calls block."""
+    """A blob that is being written. All methods block."""
 
     @property
     def blob_id(self) -> BlobId | None:
-        """The blob's id; None while that isn't known, before its first byte at the latest. Doesn't
-        block.
+        """The blob's ID, or None if it is not assigned yet. The ID is assigned no later than the
+        first write. Does not block.
         """
         ...
 
     def reserve(self) -> BlobId:
-        """The blob's id, which is decided now if it wasn't: so that other nodes can have its bytes
-        while they are written here.
+        """Assigns the blob's ID if necessary and returns it. This lets other nodes receive the blob
+        while it is being written locally.
         """
         ...
 
@@ -32,101 +32,104 @@ class BlobWriter(Protocol):
         ...
 
     def finish(self) -> BlobId:
-        """The id of the blob, once the blob and its name survive a power cut, or what counts as
-        such (`storage.sync.data`). It can be read from now on.
+        """Makes the blob and its directory entry durable, as defined by `storage.sync.data`, and
+        returns the blob's ID. The blob is readable afterwards.
         """
         ...
 
     def abort(self) -> None:
-        """Leaves nothing behind, even where `finish` failed half-way. Harmless after a `finish`
-        that returned, which it doesn't undo, and a second time.
+        """Discards the blob, even if `finish` failed partway. Does nothing after a successful
+        `finish` or a previous `abort`.
         """
         ...
 
 
 class VerifiedBytes(Protocol):
-    """An open blob, as far as its bytes go. All calls block."""
+    """Verified read access to an open blob. All methods block."""
 
     def read(self, offset: int, size_bytes: int) -> bytes:
-        """Exactly `size_bytes` bytes from `offset` on, verified.
+        """Reads and verifies exactly `size_bytes` bytes at `offset`.
 
         Raises:
-            CorruptionError: a block that was touched isn't what was written.
+            CorruptionError: a block in the range failed its checksum.
         """
         ...
 
     def close(self) -> None:
-        """Gives the file back."""
+        """Closes the underlying file."""
         ...
 
 
 class ReadableBlobs(Protocol):
-    """Blobs that are only read, wherever they are. All calls block."""
+    """Read-only access to blobs in any location. All methods block."""
 
     def open(self, blob_id: BlobId) -> VerifiedBytes:
         """Opens a blob.
 
         Raises:
-            FileNotFoundError: there is none.
-            CorruptionError, DeviceError: it can't be read.
+            FileNotFoundError: the blob does not exist.
+            CorruptionError, DeviceError: the blob cannot be read.
         """
         ...
 
 
 class BlobReader(VerifiedBytes, Protocol):
-    """An open blob: it stays readable even when it is deleted meanwhile. All calls block."""
+    """An open blob, which stays readable even if it is deleted. All methods block."""
 
     @property
     def size_bytes(self) -> int:
-        """How many bytes were written."""
+        """The size of the blob's data."""
         ...
 
     def read_cached(self, offset: int, size_bytes: int) -> Buffer | None:
-        """As `read`, but None where that would have to wait for the device."""
+        """Like `read`, but returns None if the read would have to wait for the device."""
         ...
 
 
 class BlobSource(Protocol):
-    """Blobs that are only read, with their sizes."""
+    """Read-only access to blobs and their sizes."""
 
     def open(self, blob_id: BlobId) -> BlobReader:
         """Opens a blob.
 
         Raises:
-            DeviceUnavailableError: the device it is on is lost.
-            FileNotFoundError: there is none; the caller's snapshot may be old.
-            CorruptionError: its header or footer isn't what was written.
+            DeviceUnavailableError: the blob's device is lost.
+            FileNotFoundError: the blob does not exist. The caller's snapshot may be stale.
+            CorruptionError: the blob's header or footer is corrupt.
         """
         ...
 
 
 class BlobsOfDevice(BlobSource, Protocol):
-    """The blobs of one device. All calls block that don't say otherwise."""
+    """The blobs on a single device. All methods block unless documented otherwise."""
 
     def create(self, storage_class: str, size_bytes_expected: int | None) -> BlobWriter:
-        """Starts a blob where blobs of a storage class go; the expected size, where known,
-        has to be exact, and reserves room. Its id is known once it is finished.
+        """Starts writing a blob on a device for the storage class.
+
+        If `size_bytes_expected` is given, it must be exact and is used to reserve space. `finish`
+        returns the blob's ID.
 
         Raises:
-            StorageFullError: no device for that class has room.
-            DeviceUnavailableError: none takes blobs.
+            StorageFullError: no device for the class has free space.
+            DeviceUnavailableError: no device accepts blobs.
         """
         ...
 
     def store_all(self, storage_class: str, bodies: Sequence[Buffer]) -> list[BlobId]:
-        """Writes small blobs together: their ids, in order, once all survive what they do after
-        `BlobWriter.finish`. Where this raises, nobody knows an id; what was written nevertheless
-        belongs to nobody, and is removed as such.
+        """Writes several small blobs together and returns their IDs in order.
+
+        On return, the blobs are as durable as after `BlobWriter.finish`. On failure, no IDs are
+        returned, and any data already written is later removed as an orphan.
 
         Raises:
-            StorageFullError: no device for that class has room.
-            DeviceUnavailableError: none takes blobs.
+            StorageFullError: no device for the class has free space.
+            DeviceUnavailableError: no device accepts blobs.
         """
         ...
 
     def open_cached(self, blob_id: BlobId) -> BlobReader | None:
-        """As `open`, but None where that would have to wait for a device, or where anything is out
-        of the ordinary: then `open` says what. Doesn't block.
+        """Like `open`, but never blocks. Returns None if opening would wait for a device or if
+        anything unusual happens. The caller then uses `open`, which reports any error.
         """
         ...
 
@@ -135,19 +138,19 @@ class BlobsOfDevice(BlobSource, Protocol):
         ...
 
     def list_ids(self, after: BlobId | None, limit: int) -> list[tuple[BlobId, int]]:
-        """Up to `limit` ids greater than `after`, in order, each with the time in milliseconds
-        since the Unix epoch when its blob was written.
+        """Returns up to `limit` IDs greater than `after`, in order. Each ID is paired with the
+        blob's write time in milliseconds since the Unix epoch.
         """
         ...
 
 
 class Blobs(BlobsOfDevice, Protocol):
-    """The blobs of a node. What blocks belongs onto the threads of the device that it is about
+    """All blobs on a node. Run blocking calls on the thread pool of the device involved
     (`Tasks.run_on_device`).
     """
 
     def device_of(self, blob_id: BlobId) -> int:
-        """The number of the device that a blob is on, as its id says. Doesn't block."""
+        """Returns the device number encoded in a blob ID. Does not block."""
         ...
 
     def delete_local(self, blob_id: BlobId) -> None:
@@ -155,27 +158,27 @@ class Blobs(BlobsOfDevice, Protocol):
         self.delete(blob_id)
 
     def device_for(self, storage_class: str, crowded: Collection[int] = ()) -> int:
-        """Where the next blob of a storage class should go: not to a `crowded` device, if there is
-        another one. Doesn't block.
+        """Chooses the device for the next blob of a storage class, avoiding `crowded` devices if
+        possible. Does not block.
         """
         ...
 
     def is_placed_for(self, blob_id: BlobId, storage_class: str) -> bool:
-        """Whether a blob is where those of a storage class go, so that an object of that class may
-        share it. Doesn't block.
+        """Whether a blob is on a device for the storage class, so that an object of that class may
+        share the blob. Does not block.
         """
         ...
 
     def create(
         self, storage_class: str, size_bytes_expected: int | None, device: int | None = None
     ) -> BlobWriter:
-        """See `BlobsOfDevice.create`. On `device`, where `device_for` has said so, and it has room
-        and doesn't refuse; otherwise on another one.
+        """See `BlobsOfDevice.create`. Prefers `device`, a result of `device_for`, and falls back to
+        another device if that device is full or fails.
         """
         ...
 
     def store_all(
         self, storage_class: str, bodies: Sequence[Buffer], device: int | None = None
     ) -> list[BlobId]:
-        """See `BlobsOfDevice.store_all`, and for `device`, `create`."""
+        """See `BlobsOfDevice.store_all`. `device` has the same meaning as in `create`."""
         ...

@@ -1,4 +1,4 @@
-"""Time, as everything above this layer may know it."""
+"""The port for reading the time."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ from typing import Protocol
 
 
 class Clock(Protocol):
-    """The wall clock and a clock that only goes forward."""
+    """A wall clock and a monotonic clock."""
 
     def wall_ms(self) -> int:
-        """Milliseconds since the Unix epoch; may step in either direction."""
+        """Returns milliseconds since the Unix epoch. The value may step in either direction."""
         ...
 
     def monotonic_s(self) -> float:
-        """Seconds since some moment; never goes back."""
+        """Returns seconds since an arbitrary origin. The value never decreases."""
         ...

@@ -1,4 +1,4 @@
-"""The cluster that a node belongs to, where it has several, as everything above may know it."""
+"""The port for cluster state and repair status on a node of a multi-node cluster."""
 
 from __future__ import annotations
 
@@ -18,16 +18,16 @@ UNREACHABLE: Final = "unreachable"
 
 
 class MemberView(msgspec.Struct, frozen=True):
-    """A member, as another one sees it.
+    """The state of a node as seen by another node.
 
     Attributes:
-        role: leader, follower, learner (it doesn't vote) or unreachable.
-        behind_entries: how many entries of the replicated log it hasn't confirmed, as far as the
-            node that was asked knows: the leader knows it of all.
-        is_voter: whether it is one of those whose majority decides.
-        clock_ms: how far its clock is ahead of those of the voters' majority; None where that isn't
-            known.
-        newest_version: the newest cluster version that its release knows; 0 where that isn't known.
+        role: leader, follower, learner (non-voting) or unreachable.
+        behind_entries: the number of Raft log entries that the node has not acknowledged, if the
+            reporting node knows it. The leader knows it for all nodes.
+        is_voter: whether the node is a Raft voter.
+        clock_ms: how far the node's clock is ahead of the majority of voters, or None if unknown.
+        newest_version: the newest cluster version that the node's release supports, or 0 if
+            unknown.
     """
 
     name: str
@@ -39,19 +39,19 @@ class MemberView(msgspec.Struct, frozen=True):
 
 
 class ClusterView(msgspec.Struct, frozen=True):
-    """A cluster, as one of its nodes sees it.
+    """The state of the cluster as seen by a node.
 
     Attributes:
-        leader: who leads; empty if it knows of nobody.
-        term: goes up with each election.
-        is_ready: whether the node has what the cluster has, and can read and write.
-        trouble: why it isn't, as far as the node knows.
-        cluster_version: whose rules count (`rucket.state.cluster_version`); 0 from a node that
-            hasn't looked.
-        upgrade: why newer rules don't count yet, as far as the node knows; empty where there are
-            none.
-        out: nodes that have been away for so long that others keep what they should.
-        maintenance: until when it was announced, in Unix milliseconds, by node.
+        leader: the name of the leader, or empty if unknown.
+        term: the Raft term, which increases with each election.
+        is_ready: whether the node has caught up with the cluster and can read and write.
+        trouble: the reason that the node is not ready, if known.
+        cluster_version: the active cluster version (`rucket.state.cluster_version`), or 0 if the
+            node has not read it.
+        upgrade: the reason that a newer cluster version is not active yet, if known. Empty if there
+            is no newer version.
+        out: the nodes that have been down for so long that peers store their replicas.
+        maintenance: the end of each node's maintenance window, in Unix milliseconds.
     """
 
     node: str
@@ -67,14 +67,14 @@ class ClusterView(msgspec.Struct, frozen=True):
 
 
 class NodeWork(msgspec.Struct, frozen=True, array_like=True):
-    """The backlog of a node, until all its replicas are in their place.
+    """The work that remains before all of a node's replicas are correctly placed.
 
     Attributes:
-        missing_blobs, missing_bytes: that it lacks, as far as it knows. The node that leads counts
-            as such the blobs that it has to write anew for all.
-        surplus_blobs: that it has, and others should.
-        unseen_records: so many records of the log are still to be looked at, and one more until all
-            that the node should have was compared with what it has.
+        missing_blobs, missing_bytes: the data that the node is known to lack. The leader also
+            includes the blobs that it must re-encode for the cluster.
+        surplus_blobs: the blobs on this node that belong on other nodes.
+        unseen_records: the number of unchecked log records, plus 1 until the full comparison of
+            expected and stored blobs has finished.
     """
 
     missing_blobs: int = 0
@@ -84,7 +84,7 @@ class NodeWork(msgspec.Struct, frozen=True, array_like=True):
 
 
 class NodeReport(msgspec.Struct, frozen=True):
-    """What the maintenance process of a node reports to its peers.
+    """The status that a node's maintenance process reports to its peers.
 
     Attributes:
         counted_placement: the fingerprint of the placement for which `work` is a complete count.
@@ -141,24 +141,24 @@ class HolderState(enum.StrEnum):
     """The state of a blob's replica on a node."""
 
     PRESENT = "present"
-    """The copy or fragment that it should have."""
+    """The node has its assigned replica or fragment."""
 
     MISSING = "missing"
-    """Not what it should."""
+    """The node lacks its assigned replica or fragment."""
 
     UNREACHABLE = "unreachable"
-    """It should have something, and doesn't answer."""
+    """The node is assigned a replica or fragment but does not respond."""
 
     SURPLUS = "surplus"
-    """Something that another node should have; it is kept until that one does."""
+    """The node holds data that belongs on another node, and keeps it until that node has it."""
 
 
 class Holder(msgspec.Struct, frozen=True):
-    """A node that has something of a blob, or should.
+    """A node that stores, or should store, a replica or fragment of a blob.
 
     Attributes:
-        node: empty where there are too few nodes for a fragment.
-        fragment: its number; None for a copy.
+        node: empty if there are too few nodes to place the fragment.
+        fragment: the fragment number, or None for a replica.
     """
 
     node: str
@@ -167,11 +167,11 @@ class Holder(msgspec.Struct, frozen=True):
 
 
 class LocatedBlob(msgspec.Struct, frozen=True):
-    """Where a blob is.
+    """The locations of a blob.
 
     Attributes:
-        blob_id: as hexadecimal digits.
-        kept_as: ``copies``, or data and parity of its fragments, ``8+4``.
+        blob_id: the ID in hexadecimal.
+        kept_as: ``copies``, or the numbers of data and parity fragments, such as ``8+4``.
     """
 
     blob_id: str
@@ -180,7 +180,7 @@ class LocatedBlob(msgspec.Struct, frozen=True):
 
 
 class RepairBacklog(Protocol):
-    """The backlog of all nodes."""
+    """The repair backlog and health of all nodes."""
 
     def work(self) -> dict[str, Backlog]:
         """The backlog of each node, by name. Blocks.
@@ -193,11 +193,13 @@ class RepairBacklog(Protocol):
     def redundancy(
         self, blob_ids: Sequence[BlobId], nodes: Collection[str], excluded: Collection[str]
     ) -> list[BlobRedundancy]:
-        """Asks `nodes` which fragments and replicas of some blobs they hold. Blocks."""
+        """Queries `nodes` for the fragments and replicas that they hold of the given blobs.
+        Blocks.
+        """
         ...
 
     def health(self) -> dict[str, str]:
-        """How well all nodes are, as this one sees it: healthy, warning or failed. Doesn't
+        """Returns this node's view of each node's health: healthy, warning or failed. Does not
         block.
         """
         ...
@@ -207,32 +209,34 @@ class RepairBacklog(Protocol):
         ...
 
     def locate(self, blob_ids: Sequence[BlobId]) -> list[LocatedBlob]:
-        """Which nodes have some blobs, and which should. Blocks."""
+        """Returns the nodes that store each blob and the nodes that should store it. Blocks."""
         ...
 
     def moved_share(self, nodes: Sequence[ClusterNode]) -> float:
-        """Which share of all that is kept would have to move if these were the nodes."""
+        """Returns the fraction of stored data that would move if the cluster consisted of
+        `nodes`.
+        """
         ...
 
 
 class Cluster(Protocol):
-    """The way to the other nodes."""
+    """A node's interface to the rest of the cluster."""
 
     async def read_barrier(self) -> None:
-        """Returns when the index of this node shows everything that was acknowledged by any node
-        before the call.
+        """Waits until the local index has applied every write that any node acknowledged before the
+        call.
 
         Raises:
-            MajorityLostError: too few members can be reached to know.
-            DeviceUnavailableError: this node has no room for what the others have.
-            CommitUnknownError: no answer in time.
+            MajorityLostError: too few nodes are reachable to confirm this.
+            DeviceUnavailableError: this node has no free space to catch up.
+            CommitUnknownError: the request timed out.
         """
         ...
 
     async def view(self) -> ClusterView:
-        """How the node sees its cluster now.
+        """Returns the node's current view of the cluster.
 
         Raises:
-            CommitUnknownError: no answer in time.
+            CommitUnknownError: the request timed out.
         """
         ...

@@ -1,4 +1,4 @@
-"""Committing, as the service layer may know it: a command goes in, its outcome comes back."""
+"""The port through which the service layer commits commands and receives their outcomes."""
 
 from __future__ import annotations
 
@@ -9,35 +9,35 @@ if TYPE_CHECKING:
 
 
 class Commits(Protocol):
-    """The way from a gateway to the log."""
+    """Submits commands from a gateway to the log."""
 
     async def commit(self, command: Record) -> Record:
-        """The outcome of `command` (`rucket.state.commands`, `rucket.state.outcomes`), once it is
-        durable (or what counts as such, `rucket.store.sync_strategy`) and every later snapshot of
-        the index shows it.
+        """Commits `command` and returns its outcome (`rucket.state.commands`,
+        `rucket.state.outcomes`).
 
-        A command carries a commit id; one that is retried with the same id happens once and has
-        the outcome it had the first time.
+        On return, the command is durable, as defined by `rucket.store.sync_strategy`, and is
+        visible in every later index snapshot. A command that is retried with the same commit ID is
+        applied only once and returns the original outcome.
 
         Raises:
-            StorageFullError: there is no room to commit; nothing happened.
-            DeviceUnavailableError: the disk of the log refuses writes; nothing happened.
-            OverloadedError: too many wait; nothing happened.
-            MajorityLostError: the cluster has no leader; nothing happened.
-            CommitUnknownError: it may or may not have happened. Every failure is reported like
-                this once the command may have reached a log, including a refused retry.
+            StorageFullError: there is no space for the commit. The command was not applied.
+            DeviceUnavailableError: the log's disk rejects writes. The command was not applied.
+            OverloadedError: too many commands are queued. The command was not applied.
+            MajorityLostError: the cluster has no leader. The command was not applied.
+            CommitUnknownError: the outcome is unknown. Once the command may have reached a log,
+                every failure is reported this way, including a refused retry.
         """
         ...
 
     async def sync(self) -> None:
-        """Returns when everything that the index shows at the time of the call survives a power
-        cut; at once where answers wait for that anyway.
+        """Waits until everything in the index at the time of the call is durable. Returns
+        immediately if commits already wait for a sync.
 
         Raises:
-            CommitUnknownError: no answer in time.
+            CommitUnknownError: the request timed out.
         """
         ...
 
     async def ready(self) -> bool:
-        """Whether a commit would be taken now."""
+        """Whether a commit would be accepted now."""
         ...

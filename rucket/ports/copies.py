@@ -1,4 +1,4 @@
-"""Copies of blobs on several nodes, as everything above this layer may know them."""
+"""The ports for storing blob replicas locally and on peer nodes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class Room(NamedTuple):
-    """How much the devices of a node have in use, and in all."""
+    """The used and total capacity of a node's devices."""
 
     used_bytes: int
     size_bytes: int
@@ -33,22 +33,22 @@ class BlobHead(NamedTuple):
 
 
 class CopyStore(Blobs, Protocol):
-    """The blobs of a node, which keeps copies of others' as well. All calls block."""
+    """A node's blob store, which also accepts replicas from peers. All methods block."""
 
     def take_copy(self, blob_id: BlobId, size_bytes: int | None) -> BlobWriter:
-        """Starts a replica or fragment of a blob that already has an id.
+        """Starts a replica or fragment of a blob that already has an ID.
 
         Stored blobs are immutable. If an intact file with this id exists when the writer finishes,
         that file is kept and the new bytes are discarded.
 
         Raises:
-            StorageFullError: there is no room where it belongs.
-            DeviceUnavailableError: what it belongs on takes no blobs.
+            StorageFullError: the target device is full.
+            DeviceUnavailableError: the target device does not accept blobs.
         """
         ...
 
     def take_copies(self, copies: Sequence[tuple[BlobId, Buffer]]) -> None:
-        """The same for whole blobs, which are durable on return."""
+        """Like `take_copy`, but stores complete blobs, which are durable on return."""
         ...
 
     def lost_devices(self) -> frozenset[int]:
@@ -67,94 +67,99 @@ class CopyStore(Blobs, Protocol):
         device: int | None = None,
         named: Callable[[list[BlobId]], None] | None = None,
     ) -> list[BlobId]:
-        """See `Blobs.store_all`. `named` is told the ids as soon as they are known, maybe before
-        anything is durable; where it is told several times, the last one counts.
+        """See `Blobs.store_all`.
+
+        `named` receives the IDs as soon as they are assigned, possibly before the blobs are
+        durable. If it is called more than once, the last call is authoritative.
         """
         ...
 
 
 class CopyUpload(Protocol):
-    """A blob on its way to a member. Who began it is told how it ended, once."""
+    """A blob that is being streamed to a peer. The result is reported to the caller exactly
+    once.
+    """
 
     def write(self, piece: bytes) -> None:
-        """Sends `piece` when those before it are sent. Blocks while too much waits, and not for
-        long where the member doesn't take it.
+        """Queues `piece` for sending. Blocks while the send queue is full, but only briefly if the
+        peer stops reading.
         """
         ...
 
     def finish(self) -> None:
-        """Says that this was all. Doesn't block."""
+        """Marks the end of the blob. Does not block."""
         ...
 
     def abort(self) -> None:
-        """Gives it up, as far as it isn't finished. Doesn't block."""
+        """Cancels the upload if it has not finished. Does not block."""
         ...
 
 
 class PendingRead(Protocol):
-    """Bytes that a member has been asked for."""
+    """A read request to a peer that is in progress."""
 
     def wait(self, seconds: float) -> bytes | None:
-        """The bytes; None if they haven't come within so many seconds, and may yet. Raises as
-        `Member.read`, after a bounded time at the latest.
+        """Returns the bytes, or None if they have not arrived within `seconds`. Raises the same
+        errors as `Member.read`, within a bounded time.
         """
         ...
 
 
 class Member(Protocol):
-    """Another node of the cluster, and its replicas. On any thread. Calls that block do
-    so for a bounded time, and not at all while the member is known to be away.
+    """A peer node and the replicas that it stores. Thread-safe.
+
+    Blocking calls have a timeout, and they do not block at all while the peer is known to be down.
     """
 
     name: str
 
     @property
     def is_away(self) -> bool:
-        """Whether it doesn't answer. Doesn't block."""
+        """Whether the peer is down. Does not block."""
         ...
 
     @property
     def is_unwell(self) -> bool:
-        """Whether another member is the better choice, if there is one: it is away, or answers
-        slowly or irregularly. Doesn't block.
+        """Whether the peer is down, slow or erratic, so that other peers should be preferred. Does
+        not block.
         """
         ...
 
     def send(
         self, blob_id: BlobId, size_bytes: int | None, ended: Callable[[bool], None]
     ) -> CopyUpload:
-        """Begins to send a blob; `ended` is told, on any thread, whether the member has it durably.
-        Doesn't block.
+        """Starts sending a blob. Does not block. `ended` is called on an arbitrary thread with
+        whether the peer stored the blob durably.
         """
         ...
 
     def send_batch(self, batch: bytes, ended: Callable[[bool], None]) -> None:
-        """Sends small blobs (`rucket.model.copy_messages.encode_batch`); `ended` as for `send`.
-        Blocks while too much waits.
+        """Sends a batch of small blobs (`rucket.model.copy_messages.encode_batch`). Blocks while
+        the send queue is full. `ended` is called as for `send`.
         """
         ...
 
     def read(self, blob_id: BlobId, offset: int, size_bytes: int) -> bytes:
-        """Exactly `size_bytes` bytes of its copy, verified; not more than
+        """Reads and verifies exactly `size_bytes` bytes of the peer's replica. The size limit is
         `rucket.model.copy_messages.READ_SIZE_BYTES_MAX`.
 
         Raises:
-            FileNotFoundError: it has none.
-            DeviceUnavailableError: it doesn't answer.
-            DeviceError: it can't read its copy.
+            FileNotFoundError: the peer has no replica.
+            DeviceUnavailableError: the peer is unreachable.
+            DeviceError: the peer cannot read the replica.
         """
         ...
 
     def read_soon(self, blob_id: BlobId, offset: int, size_bytes: int) -> PendingRead:
-        """Begins to `read`. Doesn't block."""
+        """Starts a `read` without blocking."""
         ...
 
     def sizes(self, blob_ids: Sequence[BlobId]) -> list[int | None]:
-        """How large its copies are; None for each that it lacks.
+        """Returns the size of each replica on the peer, or None for a missing replica.
 
         Raises:
-            DeviceUnavailableError: it doesn't answer.
-            DeviceError: it can't say.
+            DeviceUnavailableError: the peer is unreachable.
+            DeviceError: the peer returned an error.
         """
         ...
 
@@ -163,44 +168,47 @@ class Member(Protocol):
         ...
 
     def delete_soon(self, blob_ids: Sequence[BlobId]) -> None:
-        """Has it remove its copies, if it can be reached. Doesn't block."""
+        """Requests that the peer delete its replicas, if it is reachable. Does not block."""
         ...
 
     def floor_hlc(self) -> int:
-        """Down to where anybody reads there.
+        """Returns the peer's garbage collection watermark: the oldest snapshot still being read.
 
         Raises:
-            DeviceUnavailableError: it doesn't answer.
-            DeviceError: it can't say.
+            DeviceUnavailableError: the peer is unreachable.
+            DeviceError: the peer returned an error.
         """
         ...
 
     def work(self) -> NodeWork:
-        """Its backlog, until all its replicas are in their place.
+        """Returns the peer's repair backlog.
 
         Raises:
-            DeviceUnavailableError: it doesn't answer.
-            DeviceError: it can't say.
+            DeviceUnavailableError: the peer is unreachable.
+            DeviceError: the peer returned an error.
         """
         ...
 
     def report(self) -> NodeReport | None:
-        """The node's report, or None if its release has no reports. Raises as `work`."""
+        """Returns the peer's report, or None if its release has no reports. Raises like `work`."""
         ...
 
     def room(self) -> Room:
-        """How full its devices are. Raises as `work`."""
+        """Returns the used and total capacity of the peer's devices. Raises like `work`."""
         ...
 
     def log(self, after: int) -> Sequence[LogEntry]:
-        """Records of its log behind `after`, which all nodes have numbered alike: at least one.
+        """Returns at least one record after `after` from the peer's log. Sequence numbers are the
+        same on all nodes.
 
         Raises:
-            DeviceUnavailableError: it doesn't answer.
-            DeviceError: it doesn't have them.
+            DeviceUnavailableError: the peer is unreachable.
+            DeviceError: the peer does not have the records.
         """
         ...
 
     def jobs(self) -> tuple[JobStatus, ...]:
-        """How its background jobs are. Raises as `work`; so does an older node, which can't say."""
+        """Returns the status of the peer's background jobs. Raises like `work`, and also if the
+        peer runs an older release without this request.
+        """
         ...

@@ -1,5 +1,6 @@
-"""The devices that the blobs of a node are on, for who administers them. All calls block, those
-that are about one device as long as that takes to answer.
+"""The port for administering a node's blob devices.
+
+All methods block. A call that accesses a device blocks until the device responds.
 """
 
 from __future__ import annotations
@@ -13,12 +14,12 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class DeviceView:
-    """A device.
+    """The state and usage of a device.
 
     Attributes:
         state: ok, failed, lost, draining or drained.
-        free_bytes: room for more; 0 if nobody can say.
-        used_bytes: by whatever is there.
+        free_bytes: the free space, or 0 if unknown.
+        used_bytes: the used space, including files that are not Rucket's.
     """
 
     number: int
@@ -30,11 +31,11 @@ class DeviceView:
 
 @dataclass(frozen=True, slots=True)
 class LostObject:
-    """An object with bytes that no device has any more, or a part of an upload that isn't complete.
+    """An object, or a part of an incomplete upload, whose data is no longer on any device.
 
     Attributes:
-        version_id: as clients know it; empty where the bucket has no versions.
-        upload_id: of the upload that a part belongs to; key and version_id are empty then.
+        version_id: the client-visible version ID. Empty in an unversioned bucket.
+        upload_id: the upload that a part belongs to. If set, `key` and `version_id` are empty.
     """
 
     bucket: str = ""
@@ -46,10 +47,10 @@ class LostObject:
 
 @dataclass(frozen=True, slots=True)
 class Losses:
-    """The losses that were found in some of the rows.
+    """A page of lost objects.
 
     Attributes:
-        next: where to go on; empty at the end.
+        next: the cursor for the next page. Empty on the last page.
     """
 
     objects: tuple[LostObject, ...]
@@ -60,26 +61,26 @@ class Devices(Protocol):
     """The devices of this node."""
 
     def paths(self) -> Mapping[int, str]:
-        """Where each is, by number."""
+        """Returns the path of each device, by device number."""
         ...
 
     def look(self, number: int) -> DeviceView:
-        """How one is."""
+        """Returns the state and usage of a device."""
         ...
 
     def losses(self, number: int, after: str) -> Losses:
-        """Which objects are lost with a device, as far as some rows say from `after` on.
+        """Returns a page of the objects that were lost with a device, starting at `after`.
 
         Raises:
-            ValueError: `after` is none of `Losses.next`.
-            CorruptionError: rows can't be read.
+            ValueError: `after` is not a value of `Losses.next`.
+            CorruptionError: index rows cannot be read.
         """
         ...
 
     def forget(self, number: int) -> None:
-        """Takes a lost device off the books. Durable on return.
+        """Unregisters a lost device. The change is durable on return.
 
         Raises:
-            StorageFullError, DeviceError: that can't be noted.
+            StorageFullError, DeviceError: the change cannot be written.
         """
         ...

@@ -1,10 +1,11 @@
-"""Files, as everything above this layer may know them.
+"""The port for file system access.
 
-All calls block: `Tasks.run_blocking` is for callers on an event loop. Nothing is durable before
-`File.sync_data` and, for a name, `Disk.sync_directory` have returned. Paths are absolute.
+All methods block, so callers on an event loop must use `Tasks.run_blocking`. File data is durable
+only after `File.sync_data`, and a directory entry only after `Disk.sync_directory`. Paths are
+absolute.
 
-Every method raises StorageFullError when there is no room (ENOSPC, EDQUOT) and DeviceError for any
-other refusal, unless it says otherwise; the OSError is their cause.
+Unless documented otherwise, every method raises StorageFullError when the device is out of space
+(ENOSPC, EDQUOT) and DeviceError for any other I/O error. The original OSError is the cause.
 """
 
 from __future__ import annotations
@@ -21,49 +22,51 @@ class File(Protocol):
     """An open file."""
 
     def write_at(self, offset: int, buffers: Sequence[Buffer]) -> None:
-        """Writes all `buffers`, one after the other, from byte `offset` on."""
+        """Writes all `buffers` consecutively, starting at `offset`."""
         ...
 
     def read_at(self, offset: int, size_bytes: int) -> bytes:
-        """Up to `size_bytes` bytes from `offset` on; fewer only at the end of the file."""
+        """Reads `size_bytes` bytes at `offset`. Returns fewer bytes only at the end of the file."""
         ...
 
     def read_cached_at(self, offset: int, size_bytes: int) -> Buffer | None:
-        """As `read_at`, but None where that would have to wait for the device."""
+        """Like `read_at`, but returns None if the read would have to wait for the device."""
         ...
 
     def sync_data(self) -> None:
-        """Returns once everything written, and the size, survive a power cut (fdatasync)."""
+        """Makes the file's data and size durable (fdatasync)."""
         ...
 
     def allocate(self, size_bytes: int) -> None:
-        """Reserves room for `size_bytes` bytes, so that later writes don't run out of it."""
+        """Preallocates `size_bytes` bytes, so that later writes cannot run out of space."""
         ...
 
     def try_lock(self) -> bool:
-        """Locks the file for this open file alone, until it is closed or its process ends. A file
-        that is opened again is another open file.
+        """Tries to take an exclusive lock, which lasts until the file is closed or the process
+        exits.
+
+        The lock belongs to this handle, so a second handle in the same process also conflicts.
 
         Returns:
-            Whether that could be done; not if another one has locked it.
+            True on success, or False if another handle holds the lock.
         """
         ...
 
     def size_bytes(self) -> int:
-        """The size now."""
+        """Returns the current size of the file."""
         ...
 
     def link(self, path: str) -> None:
-        """Gives a file made by `Disk.create_unnamed` a name. `Disk.sync_directory` makes that
-        durable.
+        """Gives a name to a file from `Disk.create_unnamed`. The name is durable after
+        `Disk.sync_directory`.
 
         Raises:
-            FileExistsError: the name is taken.
+            FileExistsError: the path already exists.
         """
         ...
 
     def close(self) -> None:
-        """Gives the file back. Closing twice is harmless."""
+        """Closes the file. Closing twice is harmless."""
         ...
 
 
@@ -71,79 +74,79 @@ class Disk(Protocol):
     """The directories and files of a device."""
 
     def create(self, path: str) -> File:
-        """A new, empty file, open for reading and writing.
+        """Creates an empty file and opens it for reading and writing.
 
         Raises:
-            FileExistsError: the name is taken.
+            FileExistsError: the path already exists.
         """
         ...
 
     def create_unnamed(self, directory: str) -> File:
-        """A new file on the device of `directory`, gone when closed unless linked (O_TMPFILE)."""
+        """Creates an unnamed file on the device of `directory` (O_TMPFILE). The file is deleted on
+        close unless it has been linked.
+        """
         ...
 
     def open(self, path: str, *, writable: bool = False) -> File:
-        """An existing file.
+        """Opens an existing file.
 
         Raises:
-            FileNotFoundError: there is none.
+            FileNotFoundError: the file does not exist.
         """
         ...
 
     def make_directory(self, path: str) -> None:
-        """Makes `path` and its parents, where missing, and makes their names durable."""
+        """Durably creates `path` and any missing parent directories."""
         ...
 
     def make_directories(self, parent: str, names: Sequence[str]) -> None:
-        """Makes directories in one that is there, where missing, and makes all names durable at
-        once.
-        """
+        """Creates missing subdirectories of an existing `parent` and syncs `parent` once."""
         ...
 
     def list_directory(self, path: str) -> list[str]:
-        """The names in a directory, sorted.
+        """Returns the sorted names in a directory.
 
         Raises:
-            FileNotFoundError: there is no such directory.
+            FileNotFoundError: the directory does not exist.
         """
         ...
 
     def rename(self, source: str, target: str) -> None:
-        """Renames a file over `target`. `sync_directory` makes that durable."""
+        """Renames a file, replacing `target`. The change is durable after `sync_directory`."""
         ...
 
     def remove(self, path: str) -> None:
-        """Removes a name. `sync_directory` makes that durable.
+        """Unlinks a file. The change is durable after `sync_directory`.
 
         Raises:
-            FileNotFoundError: there is none.
+            FileNotFoundError: the file does not exist.
         """
         ...
 
     def modified_ms(self, path: str) -> int:
-        """When the file was last written, milliseconds since the Unix epoch.
+        """Returns the file's modification time in milliseconds since the Unix epoch.
 
         Raises:
-            FileNotFoundError: there is none.
+            FileNotFoundError: the file does not exist.
         """
         ...
 
     def sync_directory(self, path: str) -> None:
-        """Returns once the names in `path` survive a power cut."""
+        """Makes the entries of the directory `path` durable."""
         ...
 
     def free_bytes(self, path: str) -> int:
-        """Room left for us on the device of `path`.
+        """Returns the free space available to this process on the device of `path`.
 
         Raises:
-            FileNotFoundError: there is no such directory.
+            FileNotFoundError: the directory does not exist.
         """
         ...
 
     def capacity_bytes(self, path: str) -> int:
-        """How much would be left on the device of `path` if it were empty.
+        """Returns the space that would be available on the device of `path` if it were empty.
 
         Raises:
-            FileNotFoundError: there is no such directory.
+            FileNotFoundError: the directory does not exist.
         """
         ...

@@ -1,4 +1,4 @@
-"""Asking another server by HTTP, as everything above this layer may know it. All calls block."""
+"""The port for outgoing HTTP requests. All methods block."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ if TYPE_CHECKING:
 
 
 class PeerLostError(Exception):
-    """The other server can't be reached, or has gone away: it may have done what it was asked."""
+    """The server is unreachable or the connection was lost. The request may have been executed."""
 
 
 class UnspeakableError(Exception):
-    """HTTP has no form for what is to be asked."""
+    """The request cannot be encoded as HTTP."""
 
 
 class PeerRequest(msgspec.Struct, frozen=True):
-    """A request.
+    """An outgoing HTTP request.
 
     Attributes:
-        target: path and query, encoded.
-        headers: all but that of the body's length; latin-1 text.
+        target: the percent-encoded path and query.
+        headers: all headers except Content-Length, as latin-1 strings.
     """
 
     method: str
@@ -35,11 +35,11 @@ class PeerRequest(msgspec.Struct, frozen=True):
 
 
 class PeerAnswer(msgspec.Struct, frozen=True):
-    """An answer.
+    """An HTTP response.
 
     Attributes:
-        headers: lower-case names.
-        body: the first MiBs of it, which no answer is longer than that anybody reads here.
+        headers: the response headers, with lowercase names.
+        body: the body, truncated to a few MiB. No response that Rucket reads is longer.
     """
 
     status: int
@@ -48,42 +48,43 @@ class PeerAnswer(msgspec.Struct, frozen=True):
 
 
 class PeerCall(Protocol):
-    """A request on its way. It ends with `finish`, or with `close`."""
+    """A request in progress. The caller must end it with `finish` or `close`."""
 
     def send(self, piece: Buffer) -> None:
-        """Sends the next bytes of the body.
+        """Sends the next piece of the body.
 
         Raises:
-            PeerLostError: nobody takes them. There may be an answer all the same.
+            PeerLostError: the server stopped reading. A response may still be available.
         """
         ...
 
     def finish(self) -> PeerAnswer:
-        """The answer; the body has been sent, or isn't wanted.
+        """Returns the response. Call this after sending the body, or when the server rejects it.
 
         Raises:
-            PeerLostError: there is none.
+            PeerLostError: no response was received.
         """
         ...
 
     def close(self) -> None:
-        """Breaks off; at once, from any thread."""
+        """Aborts the request immediately. May be called from any thread."""
         ...
 
 
 class HttpPeer(Protocol):
-    """A server."""
+    """A remote HTTP server."""
 
     @property
     def host(self) -> str:
-        """As the ``Host`` header has it."""
+        """The value of the ``Host`` header."""
         ...
 
     def begin(self, request: PeerRequest) -> PeerCall:
-        """Sends the head of a request.
+        """Sends the request line and headers.
 
         Raises:
-            PeerLostError: it can't be sent.
-            UnspeakableError: it can't be said; a header has a line break, for example.
+            PeerLostError: the request cannot be sent.
+            UnspeakableError: the request cannot be encoded, for example because a header contains a
+                line break.
         """
         ...

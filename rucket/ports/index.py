@@ -1,9 +1,7 @@
-"""The index, as everything above this layer may know it: ordered tables of rows, read in
-snapshots, written by one transaction at a time.
+"""The port for the metadata index: ordered tables with snapshot reads and a single writer.
 
-A row has a key, a value and maybe an attachment. Scans read no attachments, so that what is
-rarely needed (an object's inline bytes, its list of blobs) costs a listing nothing. Keys are
-ordered as bytes.
+A row has a key, a value and an optional attachment. Scans skip attachments, so rarely needed data,
+such as an object's inline bytes or blob list, adds no cost to listings. Keys are ordered bytewise.
 """
 
 from __future__ import annotations
@@ -22,8 +20,8 @@ T = TypeVar("T")
 
 @enum.unique
 class Table(enum.IntEnum):
-    """The tables. The numbers are on disk: never reuse one. Keys are described in
-    `rucket.state.rows`.
+    """The index tables. The numbers are stored on disk and must never be reused.
+    `rucket.state.rows` describes the keys.
     """
 
     META = 1
@@ -60,68 +58,70 @@ WholeRow = tuple[bytes, bytes, bytes]
 
 @dataclass(frozen=True, slots=True)
 class GroupEnd:
-    """Where the part of a key ends that it has in common with its group: with the first `mark` at
-    or behind byte `offset`. A key without one is a group of its own.
+    """Groups keys by a common prefix that ends with the first `mark` at or after byte `offset`. A
+    key without the mark forms its own group.
     """
 
     mark: bytes
     offset: int
 
     def group(self, key: bytes) -> bytes | None:
-        """How all keys of the group of `key` begin; None if it is a group of its own."""
+        """Returns the prefix of the group that `key` belongs to, or None if the key has no mark."""
         found = key.find(self.mark, self.offset)
         return None if found < 0 else key[: found + len(self.mark)]
 
 
 class Snapshot(Protocol):
-    """The rows as they were at one moment.
+    """A point-in-time view of the index.
 
-    Every read raises CorruptionError for a row whose check doesn't fit.
+    Every read raises CorruptionError if a row fails its checksum.
     """
 
     def get(self, table: Table, key: bytes) -> bytes | None:
-        """The value at `key`."""
+        """Returns the value at `key`, or None."""
         ...
 
     def get_with_attachment(self, table: Table, key: bytes) -> tuple[bytes, bytes] | None:
-        """The value at `key` and its attachment (empty if it has none)."""
+        """Returns the value at `key` and its attachment, which may be empty."""
         ...
 
     def scan(self, table: Table, start: bytes, stop: bytes | None, limit: int) -> list[Row]:
-        """The first `limit` rows with start <= key < stop (None: to the end of the table)."""
+        """Returns the first `limit` rows with start <= key < stop. A `stop` of None is
+        unbounded.
+        """
         ...
 
     def scan_whole(self, table: Table, start: bytes, limit: int) -> list[WholeRow]:
-        """The first `limit` rows with start <= key, with their attachments."""
+        """Returns the first `limit` rows with start <= key, including their attachments."""
         ...
 
 
 class ReadSnapshot(Snapshot, Protocol):
-    """A snapshot that is only read."""
+    """A read-only snapshot."""
 
     def scan_groups(
         self, table: Table, start: bytes, stop: bytes, group_end: GroupEnd, limit: int
     ) -> list[Row]:
-        """As `scan`, but of each group only the first row. The cost grows with the groups, and not
-        with the rows in them.
+        """Like `scan`, but returns only the first row of each group. The cost depends on the number
+        of groups, not on the number of rows.
         """
         ...
 
 
 class Transaction(Snapshot, Protocol):
-    """A snapshot that also sees, and collects, its own changes."""
+    """A writable snapshot that sees its own uncommitted changes."""
 
     def put(self, table: Table, key: bytes, value: bytes, attachment: bytes = b"") -> None:
-        """Writes a row, over the one that was at `key`."""
+        """Inserts or replaces the row at `key`."""
         ...
 
     def put_all(self, table: Table, rows: Sequence[WholeRow]) -> None:
-        """Writes rows of different keys, each as `put` does."""
+        """Inserts or replaces several rows, which must have distinct keys."""
         for row in rows:
             self.put(table, *row)
 
     def delete(self, table: Table, key: bytes) -> None:
-        """Removes the row at `key`, if there is one."""
+        """Deletes the row at `key` if it exists."""
         ...
 
     def delete_range(self, table: Table, start: bytes, stop: bytes) -> None:
@@ -130,48 +130,51 @@ class Transaction(Snapshot, Protocol):
 
 
 class IndexReader(Protocol):
-    """Read access, from any process of the node."""
+    """Read access to the index from any process of the node."""
 
     def read(self, find: Callable[[Snapshot], T]) -> T:
-        """The result of `find` in a snapshot that is no older than the call. For a few rows by
-        their keys, which may be at hand; `find` has no effects, and may be called twice.
+        """Runs `find` on a snapshot that is no older than this call, and returns the result.
+
+        Use this for a few lookups by key, which may be served from a cache. `find` may be called
+        twice and must have no side effects.
         """
         with self.snapshot() as snapshot:
             return find(snapshot)
 
     def snapshot(self) -> AbstractContextManager[ReadSnapshot]:
-        """A snapshot, held while the context is open. Never hold it across an await: it keeps
-        old pages from being reclaimed.
+        """Opens a snapshot for the duration of the context. Never hold a snapshot across an await,
+        because it prevents old pages from being reclaimed.
         """
         ...
 
 
 class PatientReader(Protocol):
-    """Read access for who can wait for the disk, in a thread, where others can't."""
+    """Read access from a worker thread, so that disk waits do not block the event loop."""
 
     def is_needed(self) -> bool:
-        """Whether a look at the index may have to wait for the disk. Asked on the loop."""
+        """Whether an index read may have to wait for the disk. Called on the event loop."""
         ...
 
     def read(self, find: Callable[[ReadSnapshot], T]) -> T:
-        """The result of `find` in a new snapshot. In any thread; blocks."""
+        """Runs `find` on a new snapshot and returns the result. Blocks, and is thread-safe."""
         ...
 
 
 class Index(IndexReader, Protocol):
-    """The whole index, in the one process that writes it."""
+    """Read and write access to the index, available only in the writer process."""
 
     def transaction(self) -> AbstractContextManager[Transaction]:
-        """A transaction: commits when the context ends, rolls back when it raises. Committed rows
-        are visible to every later snapshot, in every process; they survive a crash of the process
-        but, until `sync`, not a power cut.
+        """Opens a transaction that commits when the context exits and rolls back on an exception.
+
+        Committed rows are visible to every later snapshot in every process. They survive a process
+        crash immediately, and a power failure after `sync`.
         """
         ...
 
     def sync(self) -> None:
-        """Returns once all that was committed before the call survives a power cut."""
+        """Makes all previously committed transactions durable."""
         ...
 
     def close(self) -> None:
-        """Gives its files back."""
+        """Closes the index files."""
         ...

@@ -1,4 +1,4 @@
-"""The jobs of a node, as the admin API shows them."""
+"""The status of background jobs, as reported by the admin API."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import msgspec
 
 @enum.unique
 class JobName(enum.StrEnum):
-    """The names of background jobs, for operators."""
+    """The names of background jobs that operators use."""
 
     GARBAGE = "garbage"
     ORPHANS = "orphans"
@@ -40,31 +40,32 @@ class JobState(enum.StrEnum):
 
     RUNNING = "running"
     WAITING = "waiting"
-    """Until its next run."""
+    """The job is idle until its next run."""
 
     FAILING = "failing"
-    """Its last run failed; it tries again."""
+    """The last run failed, and the job will retry."""
 
     PAUSED = "paused"
     ELSEWHERE = "elsewhere"
-    """The leader does it for the whole cluster, and this node doesn't lead."""
+    """The job runs only on the leader, and this node is not the leader."""
 
     COMPLETE = "complete"
-    """There is nothing left to do until the server's next start."""
+    """The job has no more work until the server restarts."""
 
 
 class JobStatus(msgspec.Struct, frozen=True):
-    """A job on a node.
+    """The status of a job on a node.
 
     Attributes:
-        name: it is paused and started by; several may have the same, each for a part.
-        part: what this one works on, as a target or a region; empty where there is but one.
-        is_leaders: whether the leader does it for all nodes of a cluster.
-        done_count: how much it has done since the server's start, in `unit`.
-        unit: what is counted; empty if nothing is.
-        progress: the share of the present round that is done, 0 to 1; None if that isn't known.
-        last_error: of the last run that failed; empty if none has since the server's start.
-        next_run_ms: the moment of the next run; None if none is set.
+        name: the name used to pause or start the job. The parts of a job share a name.
+        part: the subject of this instance, such as a target or a region. Empty if the job has a
+            single instance.
+        is_leaders: whether the leader runs the job for the whole cluster.
+        done_count: the amount of work done since the server started, measured in `unit`.
+        unit: the unit of `done_count`. Empty if the job counts nothing.
+        progress: the completed fraction of the current round, from 0 to 1, or None if unknown.
+        last_error: the error of the last failed run. Empty if no run has failed since startup.
+        next_run_ms: the time of the next run, or None if no run is scheduled.
     """
 
     name: str
@@ -84,5 +85,7 @@ class Jobs(Protocol):
     """The jobs of all nodes."""
 
     def status(self) -> dict[str, tuple[JobStatus, ...] | None]:
-        """Their status, seconds old, by node; None for a node that doesn't answer. Blocks."""
+        """Returns each node's job status, or None for an unreachable node. The status may be a few
+        seconds old. Blocks.
+        """
         ...

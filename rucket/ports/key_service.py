@@ -1,5 +1,5 @@
-"""A key service, as encryption may know it: it has named keys that never leave it, and seals others
-under them.
+"""The port for a key management service (KMS), which encrypts keys under named keys that never
+leave the service.
 """
 
 from __future__ import annotations
@@ -8,36 +8,38 @@ from typing import Protocol
 
 
 class KeyService(Protocol):
-    """A key service. What it seals may lie for years, and must open as long as there is the key."""
+    """A KMS. Keys that it encrypts must stay decryptable for as long as the KMS key exists, which
+    may be years.
+    """
 
     @property
     def default_key_id(self) -> str:
-        """The key that is used where a client names none; empty for none."""
+        """The key to use if the client specifies none. Empty if there is no default."""
         ...
 
     def has_key(self, key_id: str) -> bool:
-        """Whether clients may name this key. Doesn't block, as little as `default_key_id`."""
+        """Whether clients may use this key. Neither this method nor `default_key_id` blocks."""
         ...
 
     def new_key(self, key_id: str, context: bytes) -> tuple[bytes, bytes]:
-        """32 new random bytes, and the same sealed under the named key and bound to `context`.
-        Blocks.
+        """Generates a random 32-byte key. Returns the key in plaintext, and encrypted under
+        `key_id` and bound to `context`. Blocks.
 
         Raises:
-            KMSNotFoundException: there is no such key.
-            AccessDenied: the server isn't allowed to use it.
-            KeyServiceUnavailableError: the service doesn't answer.
+            KMSNotFoundException: the KMS key does not exist.
+            AccessDenied: the server is not allowed to use the KMS key.
+            KeyServiceUnavailableError: the KMS is unreachable.
         """
         ...
 
     def open_key(self, key_id: str, sealed: bytes, context: bytes) -> bytes:
-        """The bytes that `new_key` has sealed. Blocks. Under another context, a service may return
-        other bytes, which open nothing.
+        """Decrypts a key that `new_key` generated. Blocks. With the wrong context, a KMS may return
+        a different key, which then fails to decrypt anything.
 
         Raises:
-            KMSNotFoundException: the named key is gone.
-            AccessDenied: the server isn't allowed to use it.
-            CorruptionError: they were sealed otherwise.
-            KeyServiceUnavailableError: the service doesn't answer.
+            KMSNotFoundException: the KMS key no longer exists.
+            AccessDenied: the server is not allowed to use the KMS key.
+            CorruptionError: the key was encrypted under a different KMS key or context.
+            KeyServiceUnavailableError: the KMS is unreachable.
         """
         ...

@@ -1,4 +1,4 @@
-"""The log, as everything above this layer may know it: one node's WAL now, Raft later."""
+"""The port for the command log: the local write-ahead log, or the Raft log in a cluster."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ if TYPE_CHECKING:
 
 
 class LogEntry(msgspec.Struct, frozen=True):
-    """A command at its place in the log.
+    """A command and its position in the log.
 
     Attributes:
-        sequence_number: 1 for the first entry ever, then without gaps.
-        hlc: the stamp, greater than those of all entries before it (u64, `rucket.model.hlc`).
+        sequence_number: starts at 1 and increases without gaps.
+        hlc: the HLC timestamp (u64, `rucket.model.hlc`), greater than that of any earlier entry.
     """
 
     sequence_number: int
@@ -26,56 +26,58 @@ class LogEntry(msgspec.Struct, frozen=True):
 
 
 ApplyEntries = Callable[[Sequence[LogEntry]], "Promise[None] | None"]
-"""Takes a batch. What it returns is what the log waits for before it writes the next one."""
+"""Applies a batch. If it returns a promise, the log awaits it before writing the next batch."""
 
 RefusePayloads = Callable[[Sequence[bytes], "OperatingError"], None]
 
 
 class LogOfNode(Protocol):
-    """The log, as another process than the node's reads it. All calls block."""
+    """Read access to the log from outside the node process. All methods block."""
 
     def read(self, after: int, last: int, size_bytes_max: int) -> Sequence[LogEntry]:
-        """Some records behind `after`, up to `last`, which the index shows: at least one.
+        """Returns at least one record after `after`, up to the already applied record `last`.
 
         Raises:
-            LogPositionLostError: the log doesn't reach back that far.
-            CorruptionError: one of them can't be read.
+            LogPositionLostError: the requested records have been discarded.
+            CorruptionError: a record cannot be read.
         """
         ...
 
     def close(self) -> None:
-        """Gives its files back."""
+        """Closes the log files."""
         ...
 
 
 class Log(Protocol):
     """An ordered, durable sequence of commands.
 
-    An entry is durable before it is applied, unless the log was told otherwise: then it is, at the
-    latest, when `sync` returns.
+    By default, an entry is durable before it is applied. With a relaxed sync strategy, an entry is
+    durable no later than the return of `sync`.
     """
 
     def submit(self, payload: bytes) -> None:
-        """Queues a command. It reaches the `apply` that `run` was given once it is in the log, or
-        `refuse` if it could not be put into the log at all.
+        """Queues a command. The command is passed to the `apply` callback of `run` once it is in
+        the log, or to `refuse` if it cannot be appended.
 
         Raises:
-            OverloadedError: too many commands wait already; it wasn't taken.
+            OverloadedError: the queue is full, and the command was not accepted.
         """
         ...
 
     async def run(self, apply: ApplyEntries, refuse: RefusePayloads) -> None:
-        """Puts submitted commands into the log, batch by batch, and hands each batch to `apply`, in
-        order, exactly once. Those there is no room for go to `refuse`; they are not in the log.
-        Where several nodes share it, so do those that were given up, with CommitUnknownError.
+        """Appends submitted commands in batches and passes each batch to `apply` exactly once, in
+        order.
+
+        Commands that do not fit on the device are passed to `refuse` and are not in the log. In a
+        cluster, abandoned commands are also passed to `refuse`, with CommitUnknownError.
 
         Raises:
-            LogFailedError: a write or a sync failed. What was submitted may or may not be durable.
+            LogFailedError: a write or a sync failed. Submitted commands may or may not be durable.
         """
         ...
 
     async def sync(self) -> None:
-        """Returns when every entry that was applied before the call survives a power cut.
+        """Waits until every entry applied before the call is durable.
 
         Raises:
             LogFailedError: a sync failed.
@@ -83,29 +85,31 @@ class Log(Protocol):
         ...
 
     async def read_barrier(self) -> None:
-        """Returns when the index shows everything that was acknowledged before the call."""
+        """Waits until the index has applied every write acknowledged before the call."""
         ...
 
     def replay(self, after: int) -> Iterator[Sequence[LogEntry]]:
-        """The entries with a sequence number greater than `after`, in batches.
+        """Yields the entries with a sequence number greater than `after`, in batches.
 
         Raises:
-            CorruptionError: they aren't all there.
+            CorruptionError: some entries are missing.
         """
         ...
 
     def first_sequence_number(self) -> int:
-        """That of the oldest entry that is kept, or will be the first one's."""
+        """Returns the number of the oldest retained entry, or of the next entry if there is
+        none.
+        """
         ...
 
     def last_sequence_number(self) -> int:
-        """That of the newest entry; 0 in an empty log."""
+        """Returns the sequence number of the newest entry, or 0 for an empty log."""
         ...
 
     def observe(self, hlc: int) -> None:
-        """Takes note of a stamp that was issued before: later entries get greater ones."""
+        """Records a previously issued timestamp, so that later entries get greater timestamps."""
         ...
 
     def discard_before(self, sequence_number: int) -> None:
-        """Says that entries below `sequence_number` are no longer needed."""
+        """Allows the log to discard the entries before `sequence_number`."""
         ...

@@ -1,4 +1,4 @@
-"""Discovery of a cluster's nodes, where no setting names them."""
+"""The port for discovering cluster nodes that are not listed in the configuration."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from typing import Protocol
 
 @dataclass(frozen=True, slots=True)
 class FoundMembers:
-    """The result of one search.
+    """The result of a discovery attempt.
 
     Attributes:
-        members: where each member is reached, by name: host, an address, and port.
-        troubles: what is in the way of finding more, for the operator.
+        members: the IP address and port of each node, by name.
+        troubles: messages for the operator about problems that prevented finding more nodes.
     """
 
     members: dict[str, tuple[str, int]]
@@ -20,10 +20,11 @@ class FoundMembers:
 
 
 class MemberFinder(Protocol):
-    """Looks where members are announced."""
+    """Queries a service discovery source for cluster nodes."""
 
     def find(self) -> FoundMembers:
-        """The nodes that are announced now. Blocks, for a bounded time; failures are in `troubles`.
-        All nodes that search at the same time find the same.
+        """Returns the nodes that are currently advertised. Blocks for a bounded time.
+
+        Failures are reported in `troubles`. Nodes that search at the same time get the same result.
         """
         ...

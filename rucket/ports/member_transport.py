@@ -1,4 +1,4 @@
-"""Connections between the nodes of a cluster, as everything above this layer may know them."""
+"""The port for connections between cluster nodes."""
 
 from __future__ import annotations
 
@@ -11,20 +11,16 @@ if TYPE_CHECKING:
 
 
 class MemberTransport(Protocol):
-    """Connects members by name. Who is at the other end of a connection is proven, and what is said
-    over it stays between the two.
-    """
+    """Connects nodes by name. Connections are mutually authenticated and encrypted."""
 
     async def connect(self, member: str) -> Connection:
-        """A new connection to a member.
+        """Opens a connection to a node.
 
         Raises:
-            ConnectionLostError: it can't be reached, or isn't who it should be.
+            ConnectionLostError: the node is unreachable or failed authentication.
         """
         ...
 
     async def listen(self, handler: Callable[[Connection, str], Awaitable[None]]) -> Listener:
-        """Runs `handler` as a task for every connection that comes in, with the name of the member
-        it comes from.
-        """
+        """Runs `handler` as a task for each incoming connection, passing the peer's name."""
         ...

@@ -1,4 +1,4 @@
-"""Randomness, as everything above this layer may know it."""
+"""The port for randomness."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ from typing import Protocol
 
 
 class Random(Protocol):
-    """A source of unpredictable bytes (of predictable ones, in simulation)."""
+    """A source of random bytes. In simulation, the source is deterministic."""
 
     def token_bytes(self, size_bytes: int) -> bytes:
-        """`size_bytes` bytes fit for keys and ids."""
+        """Returns `size_bytes` random bytes that are suitable for keys and IDs."""
         ...
 
     def uniform(self, low: float, high: float) -> float:
-        """A number between `low` and `high`, for jitter."""
+        """Returns a random number between `low` and `high`, for use as jitter."""
         ...

@@ -1,4 +1,4 @@
-"""Another region that holds the same objects, as everything above may know it. All calls block."""
+"""The port for communicating with a peer region. All methods block."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class ForwardedRequest(msgspec.Struct, frozen=True):
-    """A client's request, as it came.
+    """A client's request, to be forwarded unchanged.
 
     Attributes:
         remote: the client's address and port, followed by `FORWARDED_BUCKET_PARAMETER`.
@@ -39,24 +39,24 @@ class ForwardedRequest(msgspec.Struct, frozen=True):
 
 
 class ForwardedAnswer(Protocol):
-    """The answer of another region to a forwarded request."""
+    """A peer region's response to a forwarded request."""
 
     @property
     def status(self) -> int:
-        """Of HTTP."""
+        """The HTTP status code."""
         ...
 
     @property
     def headers(self) -> Sequence[tuple[str, str]]:
-        """The headers of S3."""
+        """The S3 response headers."""
         ...
 
     def read(self) -> bytes:
-        """The next piece of the body; empty at the end."""
+        """Returns the next piece of the body, or empty bytes at the end."""
         ...
 
     def close(self) -> None:
-        """Ends it, read to the end or not."""
+        """Closes the response, whether or not the body has been fully read."""
         ...
 
 
@@ -82,10 +82,10 @@ class ForwardedStream(Protocol):
 
 
 class OtherRegion(Protocol):
-    """The way there.
+    """A client for a peer region.
 
-    Every call raises RegionUnreachableError if nobody answers in time, and RegionRefusesError if
-    somebody does, but not as wanted: it says why.
+    Every method raises RegionUnreachableError if the region does not respond in time, and
+    RegionRefusesError with the region's reason if the region rejects the request.
     """
 
     @property
@@ -94,19 +94,19 @@ class OtherRegion(Protocol):
         ...
 
     def greet(self, own_name: str) -> Greeting:
-        """The identity of the other region, and its position in the log of the region that asks."""
+        """Performs the handshake. Returns the peer's identity and its position in the local log."""
         ...
 
     def tell(self, batch: Batch) -> Answer:
-        """Tells it what has changed; what it has taken is durable there."""
+        """Sends a batch of changes. Accepted changes are durable in the peer region on return."""
         ...
 
     def open_upload(self, request: UploadRequest) -> UploadState:
-        """Where a version is to be sent in pieces, and which of them are there already."""
+        """Starts or resumes the transfer of a version, and returns the pieces already received."""
         ...
 
     def send_piece(self, name: str, upload_id: bytes, number: int, data: Buffer) -> None:
-        """Sends one, which is durable there on return."""
+        """Sends a piece of a transfer. The piece is durable in the peer region on return."""
         ...
 
     def read_keys(self, request: KeyRequest) -> KeyReply | None:
@@ -122,9 +122,9 @@ class OtherRegion(Protocol):
         ...
 
     def close(self) -> None:
-        """Ends what is under way, and all connections."""
+        """Aborts all requests in progress and closes all connections."""
         ...
 
     def forward(self, request: ForwardedRequest) -> ForwardedAnswer:
-        """Has it answer a client's request."""
+        """Forwards a client's request and returns the peer region's response."""
         ...

@@ -1,8 +1,8 @@
-"""Spans of traces, as everything above this layer may know them.
+"""The port for tracing.
 
-A trace says where the time of a request went, on all nodes that had to do with it; each piece of
-work in it is a span. Work for a request begins one by `begin_span`, which goes below the span that
-is current. Where a request isn't traced, as most aren't, that is `NO_SPAN`, and nothing is kept.
+A trace shows where a request spent its time on all nodes involved, and each unit of work in a trace
+is a span. `begin_span` starts a child of the current span. Most requests are not traced. Their
+current span is `NO_SPAN`, which records nothing.
 """
 
 from __future__ import annotations
@@ -20,24 +20,25 @@ Attribute = str | int
 
 
 class Span(Protocol):
-    """A piece of work. On any thread. As a context it ends with its block, and an exception that
-    leaves this is its failure.
+    """A unit of work in a trace. Thread-safe.
+
+    As a context manager, the span ends with the block and records any exception as its failure.
     """
 
     @property
     def headers(self) -> Mapping[str, str]:
-        """The headers that tell another server that its work belongs below this span."""
+        """The headers that propagate this span to another server as the parent span."""
         ...
 
     def begin(self, name: str, attributes: Mapping[str, Attribute]) -> Span:
-        """A span below this one, which begins now."""
+        """Starts a child span."""
         ...
 
     def end(self, error: str = "") -> None:
-        """The work is over, once.
+        """Ends the span. Call only once.
 
         Args:
-            error: what kind of failure it was; empty for none.
+            error: the type of the failure, or empty on success.
         """
         ...
 
@@ -54,7 +55,7 @@ class Span(Protocol):
 
 
 class _NoSpan(Span):
-    """Work that isn't traced."""
+    """A no-op span for work that is not traced."""
 
     _headers: Final[Mapping[str, str]] = {}
 
@@ -73,8 +74,9 @@ class _NoSpan(Span):
 
 
 class _SharedSpan(Span):
-    """Work for several requests at once: a span in the trace of each. Another server hears of the
-    first one, since it can have its work below no more than that.
+    """Work done for several requests at once, recorded as a span in each request's trace.
+
+    Only the first span is propagated to other servers, because a span can have only one parent.
     """
 
     def __init__(self, spans: list[Span]) -> None:
@@ -98,16 +100,16 @@ class _SharedSpan(Span):
 NO_SPAN: Final[Span] = _NoSpan()
 
 CURRENT_SPAN: Final[ContextVar[Span]] = ContextVar("span", default=NO_SPAN)
-"""The span of the present work. Tasks have that of the task that spawned them."""
+"""The span of the current work. A task inherits it from the task that spawned it."""
 
 
 def begin_span(name: str, **attributes: Attribute) -> Span:
-    """A span below the current one, which begins now and has to be ended."""
+    """Starts a child of the current span. The caller must end the new span."""
     return CURRENT_SPAN.get().begin(name, attributes)
 
 
 def shared_span(spans: Iterable[Span]) -> Span:
-    """One span for all of them, for work that is done for all at once."""
+    """Combines several spans into a single span, for work that serves all of them at once."""
     traced = [span for span in spans if span is not NO_SPAN]
     if not traced:
         return NO_SPAN

@@ -1,9 +1,8 @@
-"""Concurrency, as everything above this layer may know it: tasks, promises, timers and work that
-blocks.
+"""The port for concurrency: tasks, promises, timers and blocking work.
 
-Code written against this port awaits nothing but what the port hands out and the coroutines built
-of it. So it runs on asyncio in production and on a seeded scheduler in the simulator, where every
-interleaving can be replayed.
+Code that uses this port awaits only the port's own awaitables and coroutines built from them. The
+same code therefore runs on asyncio in production and on a seeded scheduler in the simulator, where
+every interleaving can be replayed.
 """
 
 from __future__ import annotations
@@ -19,55 +18,57 @@ T_co = TypeVar("T_co", covariant=True)
 
 
 class Promise(Protocol[T]):
-    """A value that will be there later. Set once; setting it again does nothing."""
+    """A value that becomes available later. Only the first attempt to set it has any effect."""
 
     def set_result(self, value: T) -> None:
-        """Wakes everybody who awaits it."""
+        """Sets the value and wakes all waiters."""
         ...
 
     def set_exception(self, error: BaseException) -> None:
-        """Raises `error` in everybody who awaits it."""
+        """Raises `error` in all waiters."""
         ...
 
     def done(self) -> bool:
-        """Whether it has been set."""
+        """Whether the promise has been set."""
         ...
 
     def __await__(self) -> Generator[Any, Any, T]: ...
 
 
 class Task(Protocol[T_co]):
-    """A coroutine that runs by itself."""
+    """A coroutine that runs concurrently."""
 
     def cancel(self) -> object:
-        """Ends the task, which sees its await raise, and cancels the promise it awaits."""
+        """Cancels the task and the promise that it is awaiting. The pending await raises."""
         ...
 
     def done(self) -> bool:
-        """Whether it has ended."""
+        """Whether the task has finished."""
         ...
 
     def __await__(self) -> Generator[Any, Any, T_co]: ...
 
 
 class Tasks(Protocol):
-    """Starts tasks and makes them wait."""
+    """Spawns tasks and provides the operations that they can await."""
 
     def spawn(self, coroutine: Coroutine[Any, Any, T], name: str) -> Task[T]:
-        """Runs `coroutine`, which has an end, from the next turn on. What it raises is for who
-        awaits the task; if nobody does, it is logged as an error.
+        """Schedules a finite coroutine to start on the next loop iteration. An exception propagates
+        to the awaiter of the task, or is logged as an error if the task is never awaited.
         """
         ...
 
     def spawn_essential(self, coroutine: Coroutine[Any, Any, T], name: str) -> Task[T]:
-        """Runs what this process can't do without: a loop that goes on for ever, or work that
-        others wait for without awaiting it. If it raises, the process ends, and its supervisor
-        starts another one: so whatever may pass is caught and tried again.
+        """Spawns a task that the process depends on, such as an endless loop or work that other
+        tasks wait for indirectly.
+
+        If the task raises, the process exits and the supervisor restarts it. The task must
+        therefore catch and retry transient errors.
         """
         ...
 
     def promise(self) -> Promise[Any]:
-        """A new, unset promise."""
+        """Creates an unset promise."""
         ...
 
     async def sleep(self, seconds: float) -> None:
@@ -75,48 +76,47 @@ class Tasks(Protocol):
         ...
 
     async def run_blocking(self, work: Callable[..., T], *arguments: Any) -> T:
-        """Calls `work(*arguments)`, which may block on disk or compute for long, off the loop.
-
-        The work runs to its end even when the awaiting task is cancelled.
+        """Runs `work(*arguments)` off the event loop, for disk I/O or long computations. The work
+        runs to completion even if the awaiting task is cancelled.
         """
         ...
 
     async def run_on_device(self, device: int, work: Callable[..., T], *arguments: Any) -> T:
-        """As `run_blocking`, for work that has to do with a device of blobs, by its number. Each
-        has threads of its own, so that one that hangs holds up nobody who doesn't need it.
+        """Like `run_blocking`, for work on the blob device with the given number. Each device has
+        its own thread pool, so a hung device delays only the requests that need it.
 
         Raises:
-            DeviceHangsError: it hasn't done anything for long; the work wasn't begun.
-            OverloadedError: too many wait for the device; the work wasn't begun.
+            DeviceHangsError: the device is unresponsive. The work was not started.
+            OverloadedError: the device's queue is full. The work was not started.
         """
         ...
 
     async def run_near_device(self, device: int, work: Callable[..., T], *arguments: Any) -> T:
-        """The same for work that may find all it needs in memory, as reads and deletions do: one
-        that was done doesn't show that the device answers. Whatever syncs does.
+        """Like `run_on_device`, for work that may be served from memory, such as reads and
+        deletions. Unlike a sync, completing such work does not prove that the device is responsive.
         """
         ...
 
     async def answer_of(self, device: int, awaitable: Awaitable[T]) -> T:
-        """Awaits what a device has to do, for a request, and so not for ever. What was begun goes
-        on all the same.
+        """Awaits device work on behalf of a request, with a timeout. Work that has started
+        continues after the timeout.
 
         Raises:
-            DeviceUnavailableError: it took too long.
+            DeviceUnavailableError: the timeout expired.
         """
         ...
 
     async def run_briefly(self, work: Callable[..., T], *arguments: Any) -> T:
-        """As `run_blocking`, for brief work that all others here wait for anyway: it may be done on
-        the loop, which spares two changes of threads.
+        """Like `run_blocking`, for short work that all other tasks must wait for anyway. The work
+        may run on the event loop, which saves two thread switches.
         """
         ...
 
     async def within(self, seconds: float, awaitable: Awaitable[T]) -> T:
-        """Awaits `awaitable` for at most `seconds`, cancelling it then.
+        """Awaits `awaitable`, and cancels it after `seconds`.
 
         Raises:
-            TimeoutError: it took longer.
+            TimeoutError: the timeout expired.
         """
         ...
 
@@ -124,8 +124,10 @@ class Tasks(Protocol):
 async def work_through(
     tasks: Tasks, items: Iterable[T], work: Callable[[T], Coroutine[Any, Any, None]], at_once: int
 ) -> None:
-    """Does `work` for each of some items, `at_once` of them at a time, and returns when all is
-    done. Once one has raised, no other is begun, and its error is raised when the rest has ended.
+    """Runs `work` for each item, with at most `at_once` calls in progress, and waits for all calls.
+
+    After a failure, no further items are started. The error is raised once the running calls
+    finish.
     """
     waiting = deque(items)
 

@@ -1,8 +1,7 @@
-"""Threads that work together, as everything above this layer may know them.
+"""The port for thread synchronization.
 
-Blocking work runs in threads of one process. Where calls of several have to meet, as when one sync
-serves all who wait for it, they do so through this port, so that the simulator decides who goes
-first.
+Blocking work runs on the threads of a process. Threads that must coordinate, for example to share a
+sync, do so through this port, so that the simulator controls their order.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class Lock(Protocol):
-    """Held by one thread at a time; not again by the one that holds it. Use it with `with`."""
+    """A non-reentrant mutex, used as a context manager."""
 
     def __enter__(self) -> object: ...
 
@@ -29,30 +28,28 @@ class Lock(Protocol):
 
 
 class Signal(Protocol):
-    """Something that happens once."""
+    """A one-shot event."""
 
     def set(self) -> None:
-        """It has happened: wakes all who wait. To be called once."""
+        """Sets the event and wakes all waiters. Call only once."""
         ...
 
     def wait(self) -> None:
-        """Returns when it has happened. Blocks."""
+        """Blocks until the event is set."""
         ...
 
 
 class Threads(Protocol):
-    """Makes what threads meet at."""
+    """Creates threads and synchronization primitives."""
 
     def lock(self) -> Lock:
-        """A lock that nobody holds."""
+        """Creates an unlocked lock."""
         ...
 
     def signal(self) -> Signal:
-        """A signal that nobody has set."""
+        """Creates an unset signal."""
         ...
 
     def start(self, work: Callable[[], None], name: str) -> None:
-        """Has another thread call `work`, which may block, and which raises nothing. It ends with
-        the process.
-        """
+        """Runs `work` on a new daemon thread. `work` may block but must not raise."""
         ...

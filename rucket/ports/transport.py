@@ -1,4 +1,4 @@
-"""Connections that carry whole messages, as everything above this layer may know them."""
+"""The port for message-oriented connections."""
 
 from __future__ import annotations
 
@@ -11,52 +11,53 @@ MESSAGE_SIZE_BYTES_MAX = 64 * 1024 * 1024
 
 
 class ConnectionLostError(Exception):
-    """The other side is gone, or broke the framing. What was sent may or may not have arrived."""
+    """The peer disconnected or violated the framing. Sent messages may or may not have arrived."""
 
 
 class Connection(Protocol):
-    """Both directions of a connection."""
+    """A bidirectional connection."""
 
     def send(self, message: bytes) -> None:
-        """Sends one message, in order after those sent before. It is lost where the other side is
-        gone, which `receive` says.
+        """Sends a message, preserving order. If the peer has disconnected, the message is lost and
+        `receive` reports the disconnection.
         """
         ...
 
     async def receive(self) -> list[bytes]:
-        """The messages that have arrived, at least one, in order.
+        """Waits for at least one message and returns all received messages in order.
 
         Raises:
-            ConnectionLostError: there will be no more.
+            ConnectionLostError: the connection has ended.
         """
         ...
 
     def close(self) -> None:
-        """Ends the connection. Closing twice is harmless."""
+        """Closes the connection. Closing twice is harmless."""
         ...
 
 
 class Listener(Protocol):
-    """Somewhere that connections come in."""
+    """An endpoint that accepts connections."""
 
     def close(self) -> None:
-        """Takes no more connections; those that are open stay."""
+        """Stops accepting connections. Existing connections stay open."""
         ...
 
 
 class Transport(Protocol):
-    """Makes connections to named endpoints on this machine (later: to other members)."""
+    """Creates connections to named endpoints on the local machine."""
 
     async def connect(self, endpoint: str) -> Connection:
-        """A new connection.
+        """Opens a connection.
 
         Raises:
-            ConnectionLostError: nobody listens there, or there is no descriptor left for it.
+            ConnectionLostError: no process listens on the endpoint, or file descriptors are
+                exhausted.
         """
         ...
 
     async def listen(
         self, endpoint: str, handler: Callable[[Connection], Awaitable[None]]
     ) -> Listener:
-        """Runs `handler` as a task for every connection that comes in."""
+        """Runs `handler` as a task for each incoming connection."""
         ...

@@ -1,4 +1,4 @@
-"""The `Tasks` port on asyncio."""
+"""The asyncio implementation of the `Tasks` port."""
 
 from __future__ import annotations
 
@@ -19,21 +19,22 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 DEVICE_PATIENCE_S: Final = 30.0
-"""A disk that tries to read a bad sector again and again takes some seconds, and so does one that
-is reset. Clients give up after a minute."""
+"""The device timeout. Retrying a bad sector or resetting a disk takes several seconds, and clients
+time out after a minute.
+"""
 
 _logger = logging.getLogger(__name__)
 
 
 class EssentialTaskFailed(SystemExit):
-    """The process has to end. Raised out of the event loop, whatever is running there."""
+    """Terminates the process. Propagates out of the event loop regardless of the running tasks."""
 
     def __init__(self) -> None:
         super().__init__(1)
 
 
 class AsyncioPromise(msgspec.Struct, eq=False):
-    """The `Promise` port on an asyncio future."""
+    """Implements the `Promise` port with an asyncio future."""
 
     _future: asyncio.Future[Any]
 
@@ -56,12 +57,12 @@ class AsyncioPromise(msgspec.Struct, eq=False):
 
 
 class AsyncioTasks:
-    """The `Tasks` port on the running loop and bounded pools of threads: one for each device, and
-    one for all else.
+    """Implements the `Tasks` port with the running event loop and bounded thread pools. Each device
+    has its own pool, and a shared pool handles all other blocking work.
 
     Args:
-        thread_count: of each pool: how many calls may block at once; further ones queue.
-        waiting_count_max: so many calls may queue for a device.
+        thread_count: the size of each pool. Additional calls are queued.
+        waiting_count_max: the maximum number of queued calls per device.
     """
 
     def __init__(
@@ -82,7 +83,7 @@ class AsyncioTasks:
     def spawn(self, coroutine: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
         """See `Tasks.spawn`."""
         task = self._loop.create_task(coroutine, name=name)
-        self._tasks.add(task)  # the loop itself doesn't keep it
+        self._tasks.add(task)  # the loop holds only a weak reference
         task.add_done_callback(self._tasks.discard)
         return task
 
@@ -116,7 +117,7 @@ class AsyncioTasks:
         return result
 
     def _threads_of(self, device: int) -> WorkerThreads:
-        """The threads of a device that answers."""
+        """Returns a device's thread pool. Raises if the device is unresponsive or overloaded."""
         threads = self._devices.get(device)
         if threads is None:
             threads = self._devices[device] = WorkerThreads(self._loop, self._thread_count)
@@ -141,8 +142,8 @@ class AsyncioTasks:
             ) from error
 
     def silence_s(self, device: int) -> float:
-        """For how long a device has had something to do, and has answered nothing. What is done in
-        memory is no answer. On any thread.
+        """Returns how long a device has had pending work without completing any. Work served from
+        memory does not count. Thread-safe.
         """
         threads = self._devices.get(device)
         return 0.0 if threads is None else threads.silence_s
@@ -152,7 +153,7 @@ class AsyncioTasks:
         return work(*arguments)
 
     def close(self) -> None:
-        """Waits for blocking work that has begun, but on devices that hang."""
+        """Waits for blocking work in progress, except on unresponsive devices."""
         self._threads.close()
         for threads in self._devices.values():
             if threads.silence_s < self._device_patience_s:

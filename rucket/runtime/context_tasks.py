@@ -1,4 +1,4 @@
-"""The `Tasks` port where blocking work has to know for what request it is."""
+"""A `Tasks` implementation that propagates the request context to worker threads."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ T = TypeVar("T")
 
 
 class ContextTasks(AsyncioTasks):
-    """As `AsyncioTasks`; context variables are in threads what they are where work is begun."""
+    """Like `AsyncioTasks`, but blocking work sees the context variables of its caller."""
 
     @override
     async def run_blocking(self, work: Callable[..., T], *arguments: Any) -> T:

@@ -1,4 +1,4 @@
-"""The load of the processors that this process may run on. Source: proc_stat(5)."""
+"""Measures the load of the CPUs that this process may run on. Source: proc_stat(5)."""
 
 from __future__ import annotations
 
@@ -12,17 +12,17 @@ if TYPE_CHECKING:
 
 SATURATED_SHARE: Final = 0.8
 SAMPLE_S: Final = 0.5
-"""The kernel counts in hundredths of a second."""
+"""The minimum sampling interval. The kernel's counters have a resolution of 10 ms."""
 
 _IDLE_FIELDS: Final = slice(3, 5)  # idle, iowait
-_ALL_FIELDS: Final = slice(8)  # the time of guests, behind them, is counted in them as well
+_ALL_FIELDS: Final = slice(8)  # the guest fields that follow are already included in these
 
 
 class CpuLoad:
-    """Compares the kernel's counters from one question to the next.
+    """Computes CPU load from the change in the kernel's counters between calls.
 
     Args:
-        path: of the counters; the kernel has them in memory, so reading never waits for a disk.
+        path: the file with the counters. It is in memory, so reads never wait for a disk.
     """
 
     def __init__(self, clock: Clock, path: Path = Path("/proc/stat")) -> None:
@@ -33,7 +33,7 @@ class CpuLoad:
         self._is_saturated = False
 
     def is_saturated(self) -> bool:
-        """Whether they had next to no idle time lately; False where the system doesn't say."""
+        """Whether the CPUs have recently had almost no idle time. False if the load is unknown."""
         now_s = self._clock.monotonic_s()
         if now_s - self._sampled_s >= SAMPLE_S:
             idle_ticks, all_ticks = self._read_ticks()
@@ -44,7 +44,7 @@ class CpuLoad:
         return self._is_saturated
 
     def _read_ticks(self) -> tuple[int, int]:
-        """Idle time and all time since the machine's start."""
+        """Returns the idle and total ticks since boot."""
         own = {f"cpu{number}" for number in os.sched_getaffinity(0)}
         try:
             lines = [line.split() for line in self._path.read_text().splitlines()]

@@ -1,9 +1,9 @@
-"""Time-outs that cost next to nothing while they don't strike.
+"""Timeouts that cost almost nothing unless they expire.
 
-A server waits, within a time-out, for every piece of every body and for every commit, and nearly
-never in vain. A timer for each wait, which `asyncio.timeout` sets and cancels, costs more than the
-wait; so the waits stand in one set, which is looked through every `RESOLUTION_S` while it isn't
-empty. A time-out strikes that much late at the most.
+The server applies a timeout to every piece of every request body and to every commit, and these
+timeouts almost never expire. Setting and cancelling a timer per wait, as `asyncio.timeout` does,
+costs more than the wait itself. Instead, all waits are kept in a set that is scanned every
+`RESOLUTION_S` while it is not empty. A timeout fires at most that much late.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class _Wait(msgspec.Struct, eq=False):
 
 
 class Deadlines:
-    """The time-outs of the tasks of a loop."""
+    """Manages the timeouts of the tasks on an event loop."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
@@ -39,10 +39,10 @@ class Deadlines:
         self._is_watching = False
 
     async def within(self, seconds: float, awaitable: Awaitable[T]) -> T:
-        """Awaits `awaitable` for `seconds`, and up to `RESOLUTION_S` longer; cancels it then.
+        """Awaits `awaitable`, and cancels it after `seconds` plus up to `RESOLUTION_S`.
 
         Raises:
-            TimeoutError: it took longer.
+            TimeoutError: the timeout expired.
         """
         task = asyncio.current_task(self._loop)
         assert task is not None, "only tasks can wait"
@@ -54,7 +54,7 @@ class Deadlines:
         try:
             return await awaitable
         except asyncio.CancelledError as error:
-            # Somebody else may have cancelled the task as well: then it stays cancelled.
+            # If other code also cancelled the task, let the cancellation propagate.
             if wait.has_struck and task.cancelling() == 1:
                 raise TimeoutError from error
             raise

@@ -1,4 +1,4 @@
-"""Ports on the operating system: the time, randomness, and whether a thread waits for disks."""
+"""Operating system implementations of the clock and random ports, and a disk read counter."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from rucket.ports.clock import Clock
 
 
 class SystemClock(Clock):
-    """The `Clock` port on the operating system's clocks."""
+    """Implements the `Clock` port with the operating system's clocks."""
 
-    # Not in a method: every request asks several times.
+    # Bound directly to avoid a method call, because every request reads the clock several times.
     monotonic_s = staticmethod(time.monotonic)
 
     @override
@@ -24,7 +24,7 @@ class SystemClock(Clock):
 
 
 class SystemRandom:
-    """The `Random` port on the operating system's generator."""
+    """Implements the `Random` port with the operating system's random number generator."""
 
     token_bytes = staticmethod(os.urandom)
 
@@ -37,7 +37,7 @@ class SystemRandom:
 
 
 def disk_read_count() -> int:
-    """How much the calling thread has had read from disks until now, pages of mapped files
-    included. What was in memory doesn't count.
+    """Returns the number of blocks that the calling thread has read from disk, including pages of
+    mapped files. Reads served from memory are not counted.
     """
     return resource.getrusage(resource.RUSAGE_THREAD).ru_inblock

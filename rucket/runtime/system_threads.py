@@ -1,4 +1,4 @@
-"""The `Threads` port on the operating system's threads."""
+"""Implements the `Threads` port with operating system threads."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class SystemSignal(Signal):
-    """The `Signal` port on a bare lock, which costs less than `threading.Event`."""
+    """Implements the `Signal` port with a plain lock, which is cheaper than `threading.Event`."""
 
     __slots__ = ("_gate",)
 
@@ -28,13 +28,13 @@ class SystemSignal(Signal):
 
     @override
     def wait(self) -> None:
-        """Each who passes opens the gate for the next."""
+        """Acquires and releases the lock, so that each waiter wakes the next."""
         with self._gate:
             pass
 
 
 class SystemThreads(Threads):
-    """The `Threads` port."""
+    """Implements the `Threads` port with the `threading` module."""
 
     @override
     def lock(self) -> threading.Lock:

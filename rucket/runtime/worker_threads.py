@@ -1,8 +1,8 @@
-"""Threads that blocking work runs on, for one event loop.
+"""A thread pool that runs blocking work for an event loop.
 
-What `ThreadPoolExecutor` and `run_in_executor` do, without a second future and three callbacks for
-every call: a request makes one or two calls, and those cost more than many of them do. A call is a
-tuple in a queue; its result goes straight into the future that is awaited.
+This replaces `ThreadPoolExecutor` and `run_in_executor`, which add a second future and three
+callbacks to every call. A request makes one or two calls, and that overhead often exceeds the work
+itself. Here, a call is a tuple in a queue, and the result is set directly on the awaited future.
 """
 
 from __future__ import annotations
@@ -22,19 +22,19 @@ if TYPE_CHECKING:
 _Call = tuple["asyncio.Future[Any]", "Callable[..., Any]", tuple[Any, ...]]
 
 _MEMORY_S_MAX: Final = 1.0
-"""Work that takes longer hasn't found all it needs in memory."""
+"""Work that takes longer than this is assumed to have accessed the device."""
 
 
 class WorkerThreads:
-    """A bounded number of threads, of which there are as many as were ever needed at once.
+    """A bounded thread pool that grows to the peak number of concurrent calls.
 
-    Whoever has nothing to do waits for a lock of its own, and a call wakes one of them: that which
-    has waited shortest. A `SimpleQueue` wakes two, and each has to get the interpreter's lock
-    before it finds out that there is nothing to do.
+    Each idle thread waits on its own lock, and a call wakes only the thread that became idle most
+    recently. A `SimpleQueue` would wake two threads, and both would have to acquire the GIL before
+    the second found that there is no work.
 
     Args:
-        loop: the one that calls, and that results are handed to.
-        count: how many calls may run at once; further ones queue.
+        loop: the event loop that submits calls and receives results.
+        count: the maximum number of concurrent calls. Additional calls are queued.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, count: int) -> None:
@@ -48,7 +48,7 @@ class WorkerThreads:
         self._answered_s = 0.0
 
     def call(self, work: Callable[..., Any], arguments: tuple[Any, ...]) -> asyncio.Future[Any]:
-        """Calls `work(*arguments)` on a thread. The work runs to its end even if the future is
+        """Runs `work(*arguments)` on a thread. The work runs to completion even if the future is
         cancelled.
         """
         if not self._idle and len(self._threads) < self._count:
@@ -61,8 +61,8 @@ class WorkerThreads:
     def call_inconclusive(
         self, work: Callable[..., Any], arguments: tuple[Any, ...]
     ) -> asyncio.Future[Any]:
-        """The same for work that may find all it needs in memory: that it ends says nothing of the
-        device, unless it had to wait for it.
+        """Like `call`, for work that may be served from memory. Completion counts as a sign of
+        device health only if the work had to wait for the device.
         """
         future = self.call(self._watch, (work, arguments))
         self._inconclusive.add(future)
@@ -79,27 +79,27 @@ class WorkerThreads:
 
     @property
     def waiting_count(self) -> int:
-        """How many calls no thread has taken yet."""
+        """The number of calls that have not started yet."""
         return len(self._calls)
 
     @property
     def silence_s(self) -> float:
-        """For how long a call has waited while none has ended that the device had to answer. On any
-        thread.
+        """The time for which a call has been pending without any device I/O completing.
+        Thread-safe.
         """
         while True:
             try:
                 oldest_s = next(iter(self._unsettled.values()))
             except StopIteration:
                 return 0.0
-            except RuntimeError:  # the loop has changed them at this moment
+            except RuntimeError:  # the event loop modified the dict concurrently
                 continue
             return time.monotonic() - max(oldest_s, self._answered_s)
 
     def refuse_waiting(self, error: Exception) -> None:
-        """Has the calls that no thread has taken yet raise `error`; they won't be made."""
+        """Fails all calls that have not started with `error`. These calls never run."""
         for _ in range(len(self._calls)):
-            with suppress(IndexError):  # a thread was faster
+            with suppress(IndexError):  # a worker took the call first
                 if (call := self._calls.popleft()) is None:
                     self._calls.append(call)
                 else:
@@ -111,7 +111,7 @@ class WorkerThreads:
         thread = threading.Thread(target=self._run, name=name, daemon=True)
         try:
             thread.start()
-        except RuntimeError:  # the system lets us have no more
+        except RuntimeError:  # the system's thread limit was reached
             if not self._threads:
                 raise
         else:
@@ -122,14 +122,14 @@ class WorkerThreads:
         try:
             wakeup = self._idle.pop()
         except IndexError:
-            return  # all are busy, and look for calls before they wait
+            return  # all threads are busy and will check the queue before waiting
         wakeup.release()
 
     def _next_call(self, wakeup: threading.Lock) -> _Call | None:
-        """Waits for a call; None if there won't be one.
+        """Waits for the next call. Returns None when the pool is closing.
 
         Args:
-            wakeup: the thread's own lock, which is taken.
+            wakeup: this thread's lock, which is already held.
         """
         while True:
             try:
@@ -137,7 +137,8 @@ class WorkerThreads:
             except IndexError:
                 self._idle.append(wakeup)
             if self._calls:
-                # It came before anybody could see us idle. Or somebody could: then we are woken.
+                # A call may have arrived before this thread was listed as idle. If the submitter
+                # already removed the lock from the list, it will release the lock.
                 with suppress(ValueError):
                     self._idle.remove(wakeup)
                     continue
@@ -154,9 +155,9 @@ class WorkerThreads:
                 result = work(*arguments)
             except BaseException as raised:  # noqa: BLE001 - for whoever awaits the result
                 error = raised
-            with suppress(RuntimeError):  # the loop is closed: nobody awaits anything any more
+            with suppress(RuntimeError):  # the loop is closed, so nothing awaits the result
                 self._loop.call_soon_threadsafe(self._ended, future, result, error)
-            # Or the last call's buffers would live as long as there is no next one.
+            # Release the call's buffers, which would otherwise live until the next call.
             del call, future, work, arguments, result, error
 
     def _ended(self, future: asyncio.Future[Any], result: Any, error: BaseException | None) -> None:
@@ -165,14 +166,14 @@ class WorkerThreads:
         _settle(future, result, error)
 
     def _forget(self, future: asyncio.Future[Any]) -> bool:
-        """Takes a call off the list; returns whether its end would say that the device answers."""
+        """Stops tracking a call. Returns whether its completion proves that the device responds."""
         self._unsettled.pop(future, None)
         is_conclusive = future not in self._inconclusive
         self._inconclusive.discard(future)
         return is_conclusive
 
     def close(self) -> None:
-        """Waits for the calls that were made. No more may be made."""
+        """Waits for all submitted calls. No calls may be submitted afterwards."""
         for _ in self._threads:
             self._submit(None)
         for thread in self._threads:

@@ -8,6 +8,10 @@ SHELL := /bin/bash
 PYTHON ?= python3
 STACK ?= local
 PYTEST ?= .venv/bin/python -m pytest
+QUICK_TESTS := $(addprefix tests/functional/test_,cluster.py objects.py buckets.py listing.py multipart.py versions.py auth.py) \
+	$(addprefix tests/unit/,model state service wire jobs) tests/golden \
+	$(addprefix tests/test_,documentation.py tidy.py blob_removal.py locks.py workflows.py)
+DEPLOYMENT_TESTS := $(addprefix tests/,deploy containers charts kubernetes hosts installed)
 DEPLOYING := -n 2 --dist loadfile --timeout 900
 PLATFORM := .venv/bin/python -m rucket_platform
 
@@ -22,8 +26,12 @@ up: .venv/installed ## Deploy a stack's regions with a real `pulumi up`, by defa
 	@$(PLATFORM).stacks up --stack $(STACK)
 
 .PHONY: test
-test: .venv/installed ## Set up and run all tests but those of deployments and containers
-	@$(PYTEST) tests --ignore tests/deploy --ignore tests/containers --ignore tests/charts --ignore tests/kubernetes --ignore tests/hosts -p tests.scheduling -n 3 --no-loadscope-reorder
+test: .venv/installed ## Set up and run the quick suite: unit tests, a real server and a real cluster
+	@$(PYTEST) $(QUICK_TESTS) -n 2 --dist loadfile
+
+.PHONY: test-all
+test-all: .venv/installed ## Run the remaining tests, except deployments: simulations, power cuts, real clients
+	@$(PYTEST) tests $(addprefix --ignore ,$(QUICK_TESTS) $(DEPLOYMENT_TESTS)) -p tests.scheduling -n 3 --no-loadscope-reorder
 
 ##@ Regions
 

@@ -26,7 +26,7 @@ from conformance.expectations import (
 from conformance.presentation import comparison_report, report_files, score_lines
 from conformance.results import Run, read_run
 from conformance.selection import Selection, selected_tests
-from conformance.suite import COMMIT, prepare_suite
+from conformance.suite import COMMIT, cached_suite, prepare_suite
 from rucket_platform.command_line import ExitCode, positive, run_command
 from rucket_platform.reports.folder import check_folder, write_folder
 from rucket_platform.reports.page import html
@@ -47,7 +47,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _run(options: argparse.Namespace) -> int:
-    if not options.suite:
+    source = options.suite or cached_suite()
+    if not source:
         # Said loudly, so that nobody takes a green pipeline for a passed suite.
         print("SKIPPED: conformance was not judged: no suite was named (--suite PATH or URL)")
         return 0
@@ -57,7 +58,7 @@ def _run(options: argparse.Namespace) -> int:
     expectations = read_expectations(options.expectations) if options.expectations else None
     previous = read_run(options.previous) if options.previous else None
     trend = [read_run(path) for path in options.trend]
-    suite = prepare_suite(options.suite, progress)
+    suite = prepare_suite(str(source), progress)
     if not suite.is_pinned:
         progress.say(f"the suite is at {suite.commit[:12]}, the lists are of {COMMIT}")
     tests = selected_tests(options.select)
@@ -150,6 +151,15 @@ def _page(options: argparse.Namespace) -> int:
     return 0
 
 
+def _print_cached_suite(_: argparse.Namespace) -> int:
+    directory = cached_suite()
+    if directory is None:
+        print("The cache has no suite. Run once with `--suite GIT_URL`.", file=sys.stderr)
+        return 1
+    print(directory)
+    return 0
+
+
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m conformance", description=__doc__)
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
@@ -159,7 +169,7 @@ def _parser() -> argparse.ArgumentParser:
         "--suite",
         metavar="PATH|GIT_URL",
         default="",
-        help="Ceph's s3-tests; without it no test runs",
+        help="a checkout or the Git URL of ceph/s3-tests (default: the cached checkout, if any)",
     )
     run.add_argument("--select", type=Selection, choices=list(Selection), default=Selection.D1)
     run.add_argument("--match", metavar="TEXT", help="only tests with TEXT in their id")
@@ -187,6 +197,8 @@ def _parser() -> argparse.ArgumentParser:
         help="the server's storage.lifecycle.day_s",
     )
     add_options(run)
+    cached = commands.add_parser("cached-suite", help="print the path of the cached suite")
+    cached.set_defaults(run=_print_cached_suite)
     compare = commands.add_parser("compare", help="compare two runs")
     compare.set_defaults(run=_compare)
     compare.add_argument("first", type=Path)

@@ -64,13 +64,23 @@ def prepare_suite(source: str, progress: Progress) -> Suite:
     return Suite(directory.resolve(), _commit_of(directory), _environment(progress))
 
 
+def cached_suite() -> Path | None:
+    """The checkout that an earlier run with a Git URL has left in the user's cache, if any."""
+    directory = _clone_directory()
+    return directory if directory.is_dir() else None
+
+
+def _clone_directory() -> Path:
+    return _cache_directory() / f"s3-tests-{COMMIT}"
+
+
 def _cache_directory() -> Path:
     base = os.environ.get("XDG_CACHE_HOME") or str(Path.home() / ".cache")
     return Path(base) / "rucket" / "conformance"
 
 
 def _clone(url: str, progress: Progress) -> Path:
-    directory = _cache_directory() / f"s3-tests-{COMMIT}"
+    directory = _clone_directory()
     if directory.exists():
         return directory
     aside = directory.with_name(f"{directory.name}.{os.getpid()}")

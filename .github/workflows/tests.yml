@@ -23,8 +23,11 @@ jobs:
           - name: documentation
             command: make docs
             minutes: 10
-          - name: tests
+          - name: quick tests
             command: make test
+            minutes: 15
+          - name: remaining tests
+            command: make test-all
             minutes: 60
           - name: deployments
             command: make deploy-test

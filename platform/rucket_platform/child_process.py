@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 @contextmanager
 def child_process(
     command: Sequence[str],
-    stop: Callable[[subprocess.Popen[bytes]], None] = subprocess.Popen.kill,
+    stop: Callable[[subprocess.Popen[bytes]], None] = lambda process: process.kill(),
     **options: Any,
 ) -> Iterator[subprocess.Popen[bytes]]:
     """Runs a command in its own session until the context ends.

@@ -13,7 +13,7 @@ from conformance.configuration import account_sets, wanted_users
 from conformance.errors import SuiteError
 from conformance.execution import Pace, run_tests
 from conformance.selection import ListedTest
-from conformance.suite import Suite, prepare_suite
+from conformance.suite import COMMIT, Suite, prepare_suite
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import TargetError
 from rucket_platform.reports.content import Outcome
@@ -208,11 +208,24 @@ def test_what_isn_t_a_checkout_of_the_suite_is_refused(tmp_path: Path) -> None:
 
 
 def test_without_a_suite_the_gate_says_that_nothing_was_judged(
-    capsys: pytest.CaptureFixture[str],
+    capsys: pytest.CaptureFixture[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A green pipeline must not be taken for a passed suite."""
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    assert main(["cached-suite"]) == 1
     assert main(["run"]) == 0
     assert capsys.readouterr().out.startswith("SKIPPED: conformance was not judged")
+
+
+def test_the_cached_suite_is_used_by_default(capsys, tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    cached = tmp_path / "rucket" / "conformance" / f"s3-tests-{COMMIT}"
+    cached.mkdir(parents=True)
+
+    assert main(["cached-suite"]) == 0
+    assert capsys.readouterr().out == f"{cached}\n"
+    assert main(["run", "--report", str(tmp_path / "report")]) == 2
+    assert f"{cached} has no s3tests" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(

@@ -42,9 +42,10 @@ print(json.dumps({
 
 def _prepared(**variables: str) -> dict[str, object]:
     """What a process has that children can be forked from."""
+    inherited = {name: value for name, value in os.environ.items() if "RUCKET" not in name.upper()}
     ran = subprocess.run(
         [sys.executable, "-c", PREPARED],
-        env={**os.environ, **variables},
+        env={**inherited, **variables},
         capture_output=True,
         check=True,
     )

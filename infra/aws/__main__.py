@@ -73,6 +73,13 @@ def deploy(topology: Topology, settings: AwsSettings) -> None:
             "monitoring.host", "is missing: which host watches the others, by private addresses?"
         )
     (region,) = topology.regions
+    for position, node in enumerate(region.nodes):
+        if len(node.devices) > 1:
+            raise TopologyError(
+                f"regions[0].nodes[{position}].devices",
+                f"has {len(node.devices)} devices, but this program creates one EBS volume for "
+                "each node; declare one device and raise disk_gib",
+            )
     with_nodes = {node.host for node in region.nodes}
     if topology.monitoring is not None and topology.monitoring.host not in with_nodes:
         raise TopologyError(

@@ -15,6 +15,9 @@ if TYPE_CHECKING:
 
     from rucket_platform.topology import Topology
 
+# TLS 1.2 and 1.3. The API's default, ELBSecurityPolicy-2016-08, offers TLS 1.0 to 1.2.
+_TLS_POLICY = "ELBSecurityPolicy-TLS13-1-2-2021-06"
+
 
 def speaks_tls(topology: Topology, settings: AwsSettings) -> bool:
     """Whether clients do: with the nodes, or with the load balancer."""
@@ -45,13 +48,16 @@ def create_load_balancer(
         load_balancer_type="network",
         subnets=[subnet.id for subnet in network.subnets.values()],
         security_groups=[network.load_balancer.id],
-        enable_cross_zone_load_balancing=True,
+        # Client addresses are preserved. If two zones routed to one node, two connections from the
+        # same NAT address and port would collide there and be reset.
+        enable_cross_zone_load_balancing=settings.cross_zone,
     )
     group = aws.lb.TargetGroup(
         "rucket",
         vpc_id=network.vpc.id,
         port=region.nodes[0].port,
         protocol="TLS" if ends_tls and has_tls else "TCP",
+        preserve_client_ip="true",  # for server.admin_networks, aws:SourceIp and the logs
         health_check={
             "protocol": "HTTPS" if has_tls else "HTTP",
             "path": "/minio/health/ready",
@@ -72,6 +78,7 @@ def create_load_balancer(
         port=listener_port(topology, settings),
         protocol="TLS" if ends_tls else "TCP",
         certificate_arn=settings.certificate,
+        ssl_policy=_TLS_POLICY if ends_tls else None,
         default_actions=[{"type": "forward", "target_group_arn": group.arn}],
     )
     name: pulumi.Output[str] = balancer.dns_name

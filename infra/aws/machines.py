@@ -101,8 +101,13 @@ def create_machine(
             )
         ),
         tags={"Name": host.name},
-        # A newer image, or another first boot, is no reason to stop a node.
-        opts=pulumi.ResourceOptions(ignore_changes=["ami", "userData"], delete_before_replace=True),
+        opts=pulumi.ResourceOptions(
+            # A newer image or changed user data is no reason to stop a node.
+            ignore_changes=["ami", "userData"],
+            delete_before_replace=True,
+            # EC2 refuses to associate an address while the interface's instance is pending.
+            depends_on=[public],
+        ),
     )
     attachment = aws.ec2.VolumeAttachment(
         host.name,

@@ -35,6 +35,7 @@ class AwsSettings(BaseModel, extra="forbid", frozen=True):
         disk_gib: The size of each node's disk.
         certificate: The ARN of one in AWS Certificate Manager, for TLS.
         on_call: The ARNs of users and roles that may assume the role for restarting machines.
+        cross_zone: Whether each zone of the load balancer also routes to nodes in other zones.
     """
 
     ssh_public_key: str
@@ -47,6 +48,7 @@ class AwsSettings(BaseModel, extra="forbid", frozen=True):
     disk_gib: int = Field(ge=10)
     certificate: str | None = None
     on_call: tuple[str, ...] = ()
+    cross_zone: bool = False
 
     @field_validator("ssh_public_key")
     @classmethod

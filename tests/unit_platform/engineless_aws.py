@@ -69,10 +69,15 @@ class Monitor(MockMonitor):
         super().__init__(engine)
         self.protected: list[str] = []
         self.awaited: dict[str, list[str]] = {}
+        self.dependencies: dict[str, list[str]] = {}
 
     def RegisterResource(self, request: Any) -> Any:  # noqa: N802 -- Pulumi's name for it
         title = f"{request.type.rpartition(':')[2]} {request.name}"
         self.awaited[title] = [urn.rpartition("::")[2] for urn in request.dependencies]
+        self.dependencies[title] = [
+            "{} {}".format(urn.split("::")[-2].rpartition(":")[2], urn.rpartition("::")[2])
+            for urn in request.dependencies
+        ]
         if request.protect:
             self.protected.append(title)
         return super().RegisterResource(request)
@@ -98,6 +103,7 @@ def main() -> None:
     )
     pulumi.runtime.test(lambda: runpy.run_path(str(INFRA / "aws"), run_name="__main__"))()
     said = {"protected": monitor.protected, "awaited": monitor.awaited}
+    said["dependencies"] = monitor.dependencies
     print(json.dumps({"given": engine.given, "exports": exports, **said}))
 
 

@@ -9,6 +9,7 @@ import sys
 from typing import Any
 
 import pytest
+import yaml
 
 from rucket_platform.errors import TopologyError
 from tests.unit_platform.engineless_deployment import INFRA
@@ -186,9 +187,35 @@ def test_clients_may_have_a_certificate_of_aws_instead() -> None:
     sealed = made({"certificate": "arn:aws:acm:1"}, settings=settings)
 
     assert balanced(sealed) == ("TLS", 443, "TLS", "HTTPS", "https://s3.example.com")
+    assert sealed["given"]["Listener rucket"]["ssl_policy"] == "ELBSecurityPolicy-TLS13-1-2-2021-06"
+    assert "ssl_policy" not in as_it_stands()["given"]["Listener rucket"]
     assert sealed["exports"]["endpoint_has_public_certificate"]
     plain = made(tls=None)
     assert balanced(plain) == ("TCP", 80, "TCP", "HTTP", "http://rucket.elb.example.com")
+
+
+def test_cross_zone_balancing_is_off_by_default_because_client_addresses_are_preserved() -> None:
+    given = as_it_stands()["given"]
+
+    assert given["TargetGroup rucket"]["preserve_client_ip"] == "true"
+    assert given["LoadBalancer rucket"]["enable_cross_zone_load_balancing"] is False
+
+
+def test_an_address_is_associated_before_its_instance_starts() -> None:
+    answer = as_it_stands()
+
+    for host in ("eu-a", "eu-b", "eu-c"):
+        assert f"Eip {host}" in answer["dependencies"][f"Instance {host}"]
+        assert f"Instance {host}" not in answer["dependencies"][f"Eip {host}"]
+
+
+def test_the_settings_in_the_manual_reach_the_debian_mirror_and_cross_zones() -> None:
+    page = (INFRA.parent / "docs" / "operations" / "deploy-aws.md").read_text()
+    spans = re.findall(r"`(outgoing: \[.*?\]|cross_zone: \w+)`", page)
+    given = made(yaml.safe_load("\n".join(spans)))["given"]
+
+    assert (443, "0.0.0.0/0") in rules(given, "Egress", "rucket-nodes")
+    assert given["LoadBalancer rucket"]["enable_cross_zone_load_balancing"] is True
 
 
 def test_clients_have_one_address_that_leads_to_all_nodes() -> None:
@@ -235,6 +262,16 @@ def test_a_wrong_setting_is_told_by_its_place(
                 "monitoring": {"host": "b"},
             },
             "monitoring.host: has no node",
+        ),
+        (
+            {},
+            {
+                "hosts": [{"name": "a", "location": "zone=eu-central-1a"}],
+                "regions": [
+                    {"name": "eu", "nodes": [NODE | {"devices": [{"path": "/a"}, {"path": "/b"}]}]}
+                ],
+            },
+            "regions[0].nodes[0].devices: has 2 devices",
         ),
         ({}, {"endpoint": {"port": 443, "hosts": ["eu-a"]}}, "endpoint: is the load balancer"),
         ({"certificate": "arn:aws:acm:1"}, {}, "regions[0].settings.server.public_url: is missing"),

@@ -18,7 +18,7 @@ from rucket_platform.settings_file.stack_fields import field_paths
 from rucket_platform.settings_file.stack_schema import SCHEMA_FILE, stack_schema
 from rucket_platform.topology import BUCKET_SETTINGS
 from tests import stack_file_page
-from tests.unit_platform.test_topology import node, region, topology
+from tests.unit_platform.test_topology import node, region, replicating, topology
 
 # The stack files and manual examples of release 0.2.0, and what its reader returned for them.
 RELEASED = json.loads(Path(__file__).with_name("released_stacks.json").read_text())
@@ -130,3 +130,38 @@ def test_an_example_stack_file_is_valid_and_refers_to_the_schema(file):
 
     assert json.loads((file.parent / reference[1]).read_text(encoding="utf-8")) == stack_schema()
     assert read_topology(yaml.safe_load(text)["config"]["rucket:topology"]).regions
+
+
+READ = {"Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::photos/*"}
+APP = {"name": "app", "policy": {"Statement": READ}}
+GRANT = {"Statement": READ | {"Principal": {"CanonicalUser": "user/app"}}}
+
+
+def app(**statement):
+    return region(users=[APP | {"policy": {"Statement": READ | statement}}])
+
+
+def test_a_users_policy_may_allow_listing_buckets_and_iam_actions():
+    actions = ["s3:ListAllMyBuckets", "iam:GetUser"]
+
+    (user,) = read_topology(app(Action=actions)).regions[0].users
+
+    assert user.policy["Statement"]["Action"] == actions
+
+
+@pytest.mark.parametrize(
+    ("config", "message"),
+    [
+        (app(Principal="*"), "users[0].policy.Statement.Principal: is not allowed"),
+        (app(Action="s3:GetObjekt"), "'s3:GetObjekt' is not a known action"),
+        (app(Resource="photos"), "'photos' is not an ARN"),
+        (region(users=[APP | {"policy": {}}]), "users[0].policy.Statement: must be a list"),
+        (region(users=[APP | {"access_keys": 3}]), "access_keys: must be at most 2"),
+        (region(users=[APP | {"email": "a@b"}]), "email: is not available with a policy"),
+        (region(users=[APP], buckets=[{"name": "photos", "policy": GRANT}]), "has a policy"),
+        (replicating({"users": [APP, APP | {"name": "App"}]}), "'app' is declared twice"),
+    ],
+)
+def test_an_invalid_user_with_a_policy_is_refused(config, message):
+    with pytest.raises(TopologyError, match=re.escape(message)):
+        read_topology(config)

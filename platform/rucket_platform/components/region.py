@@ -17,6 +17,8 @@ from rucket_platform.provider.resources import (
     HelmRelease,
     HostNode,
     HostSecrets,
+    IamUser,
+    IamUserArgs,
     Node,
     NodeArgs,
     RegionProvider,
@@ -248,6 +250,12 @@ class Region(pulumi.ComponentResource):
 
     def _create_user(self, user: topology.User, opts: pulumi.ResourceOptions) -> dict[str, Any]:
         name = f"{self._name}-{user.name}"
+        if user.policy is not None:
+            iam = IamUser(name, IamUserArgs(user.name, user.policy, user.access_keys), opts)
+            return {
+                "canonical_id": iam.user_id,
+                "access_keys": pulumi.Output.secret(iam.access_keys),
+            }
         args = UserArgs(user.name, user.display_name, user.email)
         is_shared = self._is_declared_elsewhere(user)
         made = User(name, args, _staying(opts) if is_shared else opts)

@@ -361,6 +361,22 @@ class User(_Resource[UserArgs]):
     canonical_id: pulumi.Output[str]
 
 
+@dataclass(frozen=True, slots=True)
+class IamUserArgs:
+    """An IAM user of the root account."""
+
+    user: str
+    policy: Mapping[str, Any]
+    key_count: int
+
+
+class IamUser(_Resource[IamUserArgs]):
+    """An IAM user with its policy and access keys."""
+
+    user_id: pulumi.Output[str]
+    access_keys: pulumi.Output[list[dict[str, str]]]
+
+
 class AccessKey(pulumi.CustomResource):
     """An access key of a user."""
 

@@ -46,6 +46,7 @@ from rucket_platform.provider.helm_release import HelmReleaseKind
 from rucket_platform.provider.host_check import HostCheckKind
 from rucket_platform.provider.host_node import HostNodeKind
 from rucket_platform.provider.host_secrets import HostSecretsKind
+from rucket_platform.provider.iam_user import IamUserKind
 from rucket_platform.provider.monitoring import MonitoringKind, Watching
 from rucket_platform.provider.node import NodeKind
 from rucket_platform.provider.properties import from_engine, is_unknown, to_engine
@@ -209,6 +210,7 @@ def _kinds(substrate: Substrate, connection: Connection | None) -> tuple[Resourc
         HostNodeKind(HostNodes(turns)),
         BucketKind(connection),
         UserKind(connection),
+        IamUserKind(connection),
         AccessKeyKind(connection),
     )
 

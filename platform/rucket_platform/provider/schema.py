@@ -26,6 +26,7 @@ _TYPES: dict[str, dict[str, object]] = {
     "host": {"type": "object", "additionalProperties": _ANY},
     "hosts": {"type": "object", "additionalProperties": _ANY},
     "in_kubernetes": {"type": "boolean"},
+    "key_count": {"type": "integer"},
     "members": {"type": "array", "items": _TEXT},
     "metrics_port": {"type": "integer"},
     "more_names": {"type": "array", "items": _TEXT},

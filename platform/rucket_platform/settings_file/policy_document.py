@@ -1,4 +1,4 @@
-"""Reads a bucket policy as it stands in a stack file: S3's JSON, in YAML.
+"""Reads the policy of a bucket or a user from a stack file.
 
 Source: IAM User Guide, "IAM JSON policy elements reference"; Service Authorization Reference,
 "Actions, resources, and condition keys for Amazon S3".
@@ -20,6 +20,7 @@ SIZE_BYTES_MAX = 20 * 1024
 _VERSIONS = ("2012-10-17", "2008-10-17")
 _ARN = "arn:aws:s3:::"
 _WILDCARD = re.compile(r"[*?]|\$\{")
+_OTHER_ACTION = re.compile(r"(?!s3:)[a-z0-9-]+:[a-z0-9*?]+", re.IGNORECASE)
 _ELEMENTS = """
     Sid Effect Principal NotPrincipal Action NotAction Resource NotResource Condition
 """.split()
@@ -65,8 +66,8 @@ ACTIONS = """
 """.split()
 
 
-def read_policy(value: Mapping[str, Any], path: str, bucket: str) -> dict[str, Any]:
-    """The policy of a bucket.
+def read_policy(value: Mapping[str, Any], path: str, bucket: str | None) -> dict[str, Any]:
+    """Validate and return the policy of `bucket`, or of a user if `bucket` is None.
 
     Raises:
         TopologyError: Naming the first part that is wrong.
@@ -112,7 +113,7 @@ def is_public(policy: Mapping[str, Any]) -> bool:
     )
 
 
-def _read_statement(statement: object, path: str, bucket: str) -> dict[str, Any]:
+def _read_statement(statement: object, path: str, bucket: str | None) -> dict[str, Any]:
     if not isinstance(statement, Mapping):
         raise TopologyError(path, "must be a mapping")
     _refuse_unknown(statement, _ELEMENTS, path)
@@ -120,18 +121,15 @@ def _read_statement(statement: object, path: str, bucket: str) -> dict[str, Any]
         raise TopologyError(
             f"{path}.Effect", f"must be Allow or Deny, not {statement.get('Effect')!r}"
         )
+    if bucket is None:
+        return _read_user_statement(statement, path)
     principal = _one_of(statement, "Principal", path)
     if principal == "NotPrincipal" and statement["Effect"] == "Allow":
         raise TopologyError(f"{path}.NotPrincipal", "can only deny; S3 refuses it with Allow")
     principals = _read_principals(statement[principal], f"{path}.{principal}")
     action = _one_of(statement, "Action", path)
     for place, text in _texts(statement[action], f"{path}.{action}"):
-        name = text.lower().removeprefix("s3:")
-        is_known = text == "*" or (
-            text.lower().startswith("s3:")
-            and any(fnmatchcase(known.lower(), name.replace("[", "[[]")) for known in ACTIONS)
-        )
-        if not is_known:
+        if text != "*" and not _is_s3_action(text, ACTIONS):
             raise TopologyError(place, f"{text!r} is no action of S3, such as s3:GetObject")
     resource = _one_of(statement, "Resource", path)
     for place, text in _texts(statement[resource], f"{path}.{resource}"):
@@ -141,6 +139,29 @@ def _read_statement(statement: object, path: str, bucket: str) -> dict[str, Any]
             )
     _check_conditions(statement.get("Condition") or {}, f"{path}.Condition")
     return {**statement, principal: principals}
+
+
+def _read_user_statement(statement: Mapping[str, Any], path: str) -> dict[str, Any]:
+    """Check a statement's structure. The server checks IAM actions and condition keys."""
+    for element in ("Principal", "NotPrincipal"):
+        if element in statement:
+            raise TopologyError(f"{path}.{element}", "is not allowed in a user's policy; remove it")
+    action = _one_of(statement, "Action", path)
+    for place, text in _texts(statement[action], f"{path}.{action}"):
+        is_other = text in ("*", "*:*") or _OTHER_ACTION.fullmatch(text)
+        if not is_other and not _is_s3_action(text, [*ACTIONS, "ListAllMyBuckets"]):
+            raise TopologyError(place, f"{text!r} is not a known action, such as s3:GetObject")
+    resource = _one_of(statement, "Resource", path)
+    for place, text in _texts(statement[resource], f"{path}.{resource}"):
+        if text != "*" and not text.startswith("arn:"):
+            raise TopologyError(place, f"{text!r} is not an ARN, such as {_ARN}photos/*")
+    return dict(statement)
+
+
+def _is_s3_action(text: str, actions: list[str]) -> bool:
+    service, _, name = text.lower().partition(":")
+    pattern = name.replace("[", "[[]")
+    return service == "s3" and any(fnmatchcase(known.lower(), pattern) for known in actions)
 
 
 def _read_principals(value: object, path: str) -> Any:

@@ -14,6 +14,7 @@ from pydantic import ValidationError
 from rucket_platform.errors import TopologyError, UnreadableFile
 from rucket_platform.settings_file import stack_models as declared
 from rucket_platform.settings_file.bucket_settings import read_bucket_settings
+from rucket_platform.settings_file.policy_document import read_policy
 from rucket_platform.settings_file.stack_errors import topology_error
 from rucket_platform.settings_file.text_file import read_text, with_unix_lines
 from rucket_platform.topology import (
@@ -170,7 +171,9 @@ def _region(region: declared.Region, path: str, shared: Settings, substrate: str
             _bucket(bucket, f"{path}.buckets[{position}]")
             for position, bucket in enumerate(region.buckets)
         ),
-        users=tuple(User(**dict(user)) for user in region.users),
+        users=tuple(
+            _user(user, f"{path}.users[{position}]") for position, user in enumerate(region.users)
+        ),
     )
 
 
@@ -215,6 +218,11 @@ def _device(device: declared.Device) -> Device:
 def _bucket(bucket: declared.Bucket, path: str) -> Bucket:
     settings = read_bucket_settings(dict(bucket), path, bucket.name)
     return Bucket(bucket.name, bucket.force_destroy, settings)
+
+
+def _user(user: declared.User, path: str) -> User:
+    policy = None if user.policy is None else read_policy(user.policy, f"{path}.policy", None)
+    return User(**dict(user, policy=policy))
 
 
 def _settings(sections: Mapping[str, Mapping[str, SettingValue]], path: str) -> Settings:

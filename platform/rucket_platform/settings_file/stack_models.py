@@ -174,7 +174,10 @@ class User(Section):
     email: Text | None = None
     """The email address by which ACLs can refer to the user."""
     access_keys: Integer = 1
-    """The number of access keys to create."""
+    """The number of access keys to create. A user with a `policy` can have at most 2."""
+    policy: Document | None = None
+    """An IAM policy. With it, the user is an IAM user of the root account and may do only what the
+    policy allows. Without it, the user is a separate account that can own buckets."""
 
 
 class Kubernetes(Section):

@@ -1,4 +1,4 @@
-"""The Pulumi program: reads the stack's topology, deploys it, exports its regions."""
+"""Deploys a stack from a Pulumi program, either from its stack file or from typed arguments."""
 
 from __future__ import annotations
 
@@ -18,6 +18,10 @@ from rucket_platform.installation import server_command, state_directory
 from rucket_platform.settings_file.stack_config import read_topology
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from rucket_platform.components.host_address import HostAddress
+    from rucket_platform.settings_file.stack_models import Stack
     from rucket_platform.topology import Topology
 
 
@@ -26,7 +30,11 @@ def stack_topology() -> Topology:
     text = pulumi.runtime.config.get_config("rucket:topology")
     if text is None:
         raise TopologyError("rucket:topology", f"is missing in Pulumi.{pulumi.get_stack()}.yaml")
-    topology = read_topology(json.loads(text))
+    return _with_rollback(read_topology(json.loads(text)))
+
+
+def _with_rollback(topology: Topology) -> Topology:
+    """Use the earlier image if a rollback names one."""
     return replace(topology, image=os.environ.get(IMAGE) or topology.image)
 
 
@@ -42,15 +50,61 @@ def deploy_stack_file() -> None:
     except TopologyError as error:
         pulumi.log.error(f"Pulumi.{pulumi.get_stack()}.yaml: {error}")
         sys.exit(1)
-    deployment = Deployment(
+    _export(_declare(topology, {}, (), None), topology)
+
+
+def deploy(
+    stack: Stack,
+    *,
+    addresses: Mapping[str, HostAddress] | None = None,
+    names: Sequence[pulumi.Input[str]] = (),
+    export: bool = True,
+    opts: pulumi.ResourceOptions | None = None,
+) -> Deployment:
+    """Declare a Rucket deployment in the running Pulumi program. Call this once per stack.
+
+    Args:
+        stack: The deployment, with the same fields as `rucket:topology` in a stack file.
+        addresses: The addresses of hosts that other resources create, by host name.
+        names: Additional names for the TLS certificates, such as a load balancer's DNS name.
+        export: Whether to export the stack outputs that `rucketctl` reads.
+        opts: Pulumi's options for the component.
+
+    Raises:
+        pulumi.RunError: The stack is invalid. Pulumi prints the message without a traceback.
+    """
+    try:
+        topology = _with_rollback(read_topology(stack))
+        deployment = _declare(topology, addresses or {}, names, opts)
+    except TopologyError as error:
+        raise pulumi.RunError(f"invalid Rucket stack: {error}") from None
+    if export:
+        _export(deployment, topology)
+    return deployment
+
+
+def _declare(
+    topology: Topology,
+    addresses: Mapping[str, HostAddress],
+    names: Sequence[pulumi.Input[str]],
+    opts: pulumi.ResourceOptions | None,
+) -> Deployment:
+    # Hosts record this name as their owner, so two stacks cannot take over each other's nodes.
+    return Deployment(
         pulumi.get_stack(),
         DeploymentArgs(
             topology=topology,
             directory=state_directory() / pulumi.get_stack(),
             command=server_command(),
             release=_release() if topology.hosts else None,
+            addresses=addresses,
+            names=names,
         ),
+        opts,
     )
+
+
+def _export(deployment: Deployment, topology: Topology) -> None:
     pulumi.export("regions", deployment.regions)
     if topology.replicate:
         pulumi.export("replicates", value=True)

@@ -168,6 +168,7 @@ class User:
     display_name: str | None = None
     email: str | None = None
     access_keys: int = 1
+    policy: Mapping[str, Any] | None = field(default=None, hash=False)
 
 
 @dataclass(frozen=True, slots=True)

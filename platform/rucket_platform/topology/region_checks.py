@@ -49,7 +49,6 @@ def check_region(region: Region, path: str, *, loopback: bool) -> None:
         _check_credentials(region.credentials, f"{path}.credentials", loopback=loopback)
     check_settings(region, path)
     _check_buckets(region, path)
-    _check_users(region, path)
 
 
 def _check_node(node: Node, path: str, *, has_members: bool) -> None:
@@ -128,6 +127,10 @@ def _check_buckets(region: Region, path: str) -> None:
         for place, name in _references(bucket.settings, f"{path}.buckets[{position}]"):
             if name not in {user.name for user in region.users}:
                 raise TopologyError(place, f"there is no {name!r} among the region's users")
+            if any(user.name == name and user.policy is not None for user in region.users):
+                raise TopologyError(
+                    place, f"user {name!r} has a policy; grant the access in that policy instead"
+                )
 
 
 def _references(value: object, path: str) -> Iterator[tuple[str, str]]:
@@ -140,12 +143,3 @@ def _references(value: object, path: str) -> Iterator[tuple[str, str]]:
     elif isinstance(value, dict):
         for key, item in value.items():
             yield from _references(item, f"{path}.{key}")
-
-
-def _check_users(region: Region, path: str) -> None:
-    check_unique([user.name for user in region.users], f"{path}.users", "name")
-    for position, user in enumerate(region.users):
-        if not user.name:
-            raise TopologyError(f"{path}.users[{position}].name", "must not be empty")
-        if user.access_keys < 0:
-            raise TopologyError(f"{path}.users[{position}].access_keys", "must be 0 or more")

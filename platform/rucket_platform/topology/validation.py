@@ -15,6 +15,7 @@ from rucket_platform.topology.port_checks import check_ports
 from rucket_platform.topology.region_checks import check_region
 from rucket_platform.topology.setting_checks import settings_in
 from rucket_platform.topology.substrate_checks import check_containers, check_kubernetes
+from rucket_platform.topology.user_checks import check_users
 from rucket_platform.topology.value_checks import (
     check_ip_address,
     check_port,
@@ -43,6 +44,7 @@ def validate(topology: Topology) -> None:
     check_unique([region.name for region in topology.regions], "regions", "name")
     for position, region in enumerate(topology.regions):
         check_region(region, f"regions[{position}]", loopback=is_loopback(topology.bind))
+        check_users(topology, region, f"regions[{position}]")
     if topology.replicate:
         _check_replication(topology)
     _check_endpoint(topology)

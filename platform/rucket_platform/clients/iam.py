@@ -1,0 +1,133 @@
+"""Manages the IAM users of a region's root account."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Self
+
+import boto3
+from botocore.config import Config
+from botocore.exceptions import BotoCoreError, ClientError
+
+from rucket_platform.clients.admin import AccessKeyPair
+from rucket_platform.clients.authority import authority_file
+from rucket_platform.errors import AdminApiError, ServerUnreachable
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rucket_platform.clients.connection import Connection
+
+_POLICY_NAME = "stack"
+
+
+@dataclass(frozen=True, slots=True)
+class IamUserRecord:
+    """An IAM user as the server reports it.
+
+    Attributes:
+        policy: The inline policy that `put_policy` manages, or None if it is missing.
+    """
+
+    user_id: str
+    path: str
+    policy: Mapping[str, Any] | None
+    access_key_ids: tuple[str, ...]
+
+
+class IamClient:
+    """A context manager for the IAM API of one region.
+
+    Every method raises `AdminApiError` if the server refuses the request, and `ServerUnreachable`
+    if the server does not respond.
+    """
+
+    def __init__(self, connection: Connection) -> None:
+        self._endpoint = connection.endpoint
+        self._client: Any = boto3.session.Session().client(
+            "iam",
+            endpoint_url=connection.endpoint,
+            region_name=connection.s3_region,
+            aws_access_key_id=connection.access_key_id,
+            aws_secret_access_key=connection.secret_access_key,
+            verify=authority_file(connection.authority),
+            # A repeated CreateAccessKey would leave a key whose secret nobody knows.
+            config=Config(
+                retries={"total_max_attempts": 1}, connect_timeout=5, read_timeout=30, proxies={}
+            ),
+        )
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._client.close()
+
+    def find_user(self, name: str) -> IamUserRecord | None:
+        """Return the user, or None if it does not exist."""
+        found = self._if_present("get_user", UserName=name)
+        if found is None:
+            return None
+        policy = self._if_present("get_user_policy", UserName=name, PolicyName=_POLICY_NAME)
+        keys = self._call("list_access_keys", UserName=name)["AccessKeyMetadata"]
+        return IamUserRecord(
+            user_id=found["User"]["UserId"],
+            path=found["User"]["Path"],
+            policy=None if policy is None else policy["PolicyDocument"],
+            access_key_ids=tuple(key["AccessKeyId"] for key in keys),
+        )
+
+    def create_user(self, name: str, path: str) -> IamUserRecord:
+        """Create a user without permissions or access keys."""
+        user = self._call("create_user", UserName=name, Path=path)["User"]
+        return IamUserRecord(user["UserId"], path, None, ())
+
+    def put_policy(self, name: str, policy: Mapping[str, Any]) -> None:
+        """Create or replace the user's managed inline policy."""
+        document = json.dumps(policy)
+        self._call(
+            "put_user_policy", UserName=name, PolicyName=_POLICY_NAME, PolicyDocument=document
+        )
+
+    def create_access_key(self, name: str) -> AccessKeyPair:
+        """Create a random access key. The server returns its secret only this once."""
+        key = self._call("create_access_key", UserName=name)["AccessKey"]
+        return AccessKeyPair(key["AccessKeyId"], key["SecretAccessKey"])
+
+    def delete_access_key(self, name: str, access_key_id: str) -> None:
+        """Delete an access key if it exists."""
+        self._if_present("delete_access_key", UserName=name, AccessKeyId=access_key_id)
+
+    def delete_user(self, name: str) -> None:
+        """Delete a user with its access keys and policies, if it exists."""
+        record = self.find_user(name)
+        if record is None:
+            return
+        for access_key_id in record.access_key_ids:
+            self.delete_access_key(name, access_key_id)
+        for policy in self._call("list_user_policies", UserName=name)["PolicyNames"]:
+            self._if_present("delete_user_policy", UserName=name, PolicyName=policy)
+        for policy in self._call("list_attached_user_policies", UserName=name)["AttachedPolicies"]:
+            self._if_present("detach_user_policy", UserName=name, PolicyArn=policy["PolicyArn"])
+        self._if_present("delete_user", UserName=name)
+
+    def _if_present(self, operation: str, **parameters: str) -> Any:
+        try:
+            return self._call(operation, **parameters)
+        except AdminApiError as error:
+            if error.code != "NoSuchEntity":
+                raise
+            return None
+
+    def _call(self, operation: str, **parameters: str) -> Any:
+        try:
+            return getattr(self._client, operation)(**parameters)
+        except ClientError as error:
+            details = error.response["Error"]
+            status = error.response["ResponseMetadata"]["HTTPStatusCode"]
+            raise AdminApiError(
+                status, details.get("Code", ""), details.get("Message", "")
+            ) from error
+        except BotoCoreError as error:
+            raise ServerUnreachable(f"{self._endpoint} does not respond: {error}") from error

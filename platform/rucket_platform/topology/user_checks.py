@@ -1,0 +1,55 @@
+"""Checks of the users that regions declare."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING
+
+from rucket_platform.errors import TopologyError
+from rucket_platform.topology.value_checks import check_unique
+
+if TYPE_CHECKING:
+    from rucket_platform.topology.model import Region, Topology, User
+
+_IAM_NAME = re.compile(r"[A-Za-z0-9_+=,.@-]{1,64}")
+_IAM_KEYS_MAX = 2
+
+
+def check_users(topology: Topology, region: Region, path: str) -> None:
+    """Check the users of one region."""
+    check_unique([user.name for user in region.users], f"{path}.users", "name")
+    for position, user in enumerate(region.users):
+        place = f"{path}.users[{position}]"
+        if not user.name:
+            raise TopologyError(f"{place}.name", "must not be empty")
+        if user.access_keys < 0:
+            raise TopologyError(f"{place}.access_keys", "must be 0 or more")
+        if user.policy is not None:
+            _check_iam_user(user, place, _sharing_users(topology, region))
+
+
+def _sharing_users(topology: Topology, region: Region) -> list[User]:
+    regions = topology.regions if topology.replicate else (region,)
+    return [user for one in regions for user in one.users]
+
+
+def _check_iam_user(user: User, path: str, users: list[User]) -> None:
+    if not _IAM_NAME.fullmatch(user.name):
+        raise TopologyError(
+            f"{path}.name", f"{user.name!r} is not a name (1 to 64 letters, digits and _+=,.@-)"
+        )
+    for key in ("display_name", "email"):
+        if getattr(user, key) is not None:
+            raise TopologyError(f"{path}.{key}", "is not available with a policy; remove it")
+    if user.access_keys > _IAM_KEYS_MAX:
+        raise TopologyError(
+            f"{path}.access_keys",
+            f"must be at most {_IAM_KEYS_MAX} for a user with a policy, not {user.access_keys}",
+        )
+    # IAM ignores case. Two declarations of one user would delete each other's access keys.
+    if sum(other.name.lower() == user.name.lower() for other in users) > 1:
+        raise TopologyError(
+            f"{path}.name",
+            f"{user.name!r} is declared twice; declare a user with a policy once, and replication "
+            "copies it to the other regions",
+        )

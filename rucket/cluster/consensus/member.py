@@ -68,6 +68,10 @@ class Member:
 
     def _build(self) -> None:
         """A pysyncobj that has applied what is applied."""
+        # A snapshot may be from a newer term. pysyncobj would adopt that term without storing it,
+        # and the leader would then ignore this node's messages until the next election.
+        if self.journal.last_term > self.journal.term:
+            self.journal.vote(self.journal.last_term, "")
         self.engine = make_engine(
             self.name, self.journal, self.applied, self.timing, self._guard, self._role_changed
         )

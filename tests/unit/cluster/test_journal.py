@@ -5,8 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.cluster.consensus import journal as journals
+from rucket.cluster.consensus.engine import Timing, prepare
 from rucket.cluster.consensus.entries import encode_batch
 from rucket.cluster.consensus.journal import Anchor, Journal
+from rucket.cluster.consensus.member import Member
 from rucket.ports.log import LogEntry
 
 if TYPE_CHECKING:
@@ -73,3 +75,17 @@ def test_the_vote_floor_outlives_the_records_it_came_from(monkeypatch: pytest.Mo
 
     assert disk.read().vote_floor == (3, 5)
     assert disk.read().last_position == (2, 7)
+
+
+def test_a_voter_stores_the_term_of_a_snapshot_that_it_installs() -> None:
+    disk, journal, voters = _Disk(), Journal(), ("a/1", "b/1", "c/1")
+    journal.begin("1")
+    journal.restart_behind(Anchor(1, 1, 0, voters))
+    journal.vote(1, "b/1")
+    prepare(lambda: 0.0, lambda: 0.5)
+    member = Member("a/1", journal, 1, lambda: 0.0, lambda: 0.5, Timing())
+
+    member.install(Anchor(99, 2, 102, voters))
+    disk.write(journal)
+
+    assert (disk.read().term, disk.read().voted_for) == (2, "")

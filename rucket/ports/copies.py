@@ -51,6 +51,17 @@ class CopyStore(Blobs, Protocol):
         """Like `take_copy`, but stores complete blobs, which are durable on return."""
         ...
 
+    def head_of(self, blob_id: BlobId, size_bytes: int) -> BlobHead | None:
+        """Returns a blob's size and up to `size_bytes` of its start.
+
+        Returns None if the blob provides no redundancy: it is missing, unreadable or on a lost
+        device.
+
+        Raises:
+            DeviceError: the process is out of file descriptors or memory, so the result is unknown.
+        """
+        ...
+
     def lost_devices(self) -> frozenset[int]:
         """Checks all devices, and returns the numbers of those that are gone."""
         ...

@@ -6,7 +6,7 @@ because two nodes with the same fragment contribute only one fragment to a read.
 
 from __future__ import annotations
 
-from contextlib import closing, suppress
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
@@ -20,8 +20,7 @@ if TYPE_CHECKING:
 
     from rucket.cluster.members import Members
     from rucket.model.names import BlobId
-    from rucket.ports.blobs import Blobs
-    from rucket.ports.copies import Member
+    from rucket.ports.copies import CopyStore, Member
 
 BLOBS_PER_CENSUS: Final = 200
 """A batch of this size takes about two seconds on a hard disk with a cold cache."""
@@ -78,7 +77,7 @@ def full_spare(blob_id: BlobId, copy_count: int) -> int:
 
 
 def take_census(
-    own: Blobs,
+    own: CopyStore,
     members: Members,
     blob_ids: Sequence[BlobId],
     is_asked: Callable[[str, BlobId], bool] = lambda _name, _blob_id: True,
@@ -103,7 +102,7 @@ def take_census(
     return found
 
 
-def stored_number(own: Blobs, blob_id: BlobId) -> int | None:
+def stored_number(own: CopyStore, blob_id: BlobId) -> int | None:
     """The fragment number, or `REPLICA`, that this node holds. None if it has no readable file.
 
     Raises:
@@ -112,18 +111,8 @@ def stored_number(own: Blobs, blob_id: BlobId) -> int | None:
     return _number_of(blob_id, _own_head(own, blob_id))
 
 
-def _own_head(own: Blobs, blob_id: BlobId) -> BlobHead | None:
-    try:
-        with closing(own.open(blob_id)) as reader:
-            is_coded = coding_of(blob_id) is not None
-            data = reader.read(0, HEADER_SIZE_BYTES) if is_coded else b""
-            return BlobHead(reader.size_bytes, data)
-    except (CorruptionError, FileNotFoundError):
-        return None
-    except DeviceError as error:
-        if error.is_exhaustion:
-            raise
-        return None  # A file on a lost or unreadable device provides no redundancy.
+def _own_head(own: CopyStore, blob_id: BlobId) -> BlobHead | None:
+    return own.head_of(blob_id, 0 if coding_of(blob_id) is None else HEADER_SIZE_BYTES)
 
 
 def _ask(member: Member, asked: Sequence[Census]) -> None:

@@ -34,6 +34,7 @@ from rucket.model.errors import (
     StorageFullError,
 )
 from rucket.ports.blobs import Blobs, BlobsOfDevice, BlobWriter
+from rucket.ports.copies import BlobHead
 from rucket.store.blobs.blob_ids import birth_of
 from rucket.store.blobs.device_marks import Mark
 from rucket.store.blobs.device_records import IDENTITY_NAME
@@ -225,6 +226,24 @@ class NodeBlobs(Blobs):
             if not self._is_closed(number) and not self._is_there(number):
                 self._marks.put_up(number, Mark.LOST, device.path, "its identity file is gone")
         return frozenset(each for each in self._devices if self._marks.has(each, Mark.LOST))
+
+    def head_of(self, blob_id: BlobId, size_bytes: int) -> BlobHead | None:
+        """See `CopyStore.head_of`."""
+        # A cached segment stays readable after its device has been unmounted.
+        numbers = (each for each in self._where(blob_id) if not self._marks.has(each, Mark.LOST))
+        try:
+            reader = self._open(blob_id, numbers)
+            if reader is None:
+                return None
+            with contextlib.closing(reader):
+                data = reader.read(0, min(size_bytes, reader.size_bytes)) if size_bytes else b""
+                return BlobHead(reader.size_bytes, data)
+        except (CorruptionError, FileNotFoundError):
+            return None
+        except DeviceError as error:
+            if error.is_exhaustion:
+                raise
+            return None
 
     def _holders(self, blob_id: BlobId) -> Iterator[int]:
         """The devices that have a blob, whole or damaged."""
@@ -483,15 +502,15 @@ class NodeBlobs(Blobs):
 
     @override
     def open(self, blob_id: BlobId) -> BlobReader:
-        reader = self._open(blob_id)
+        reader = self._open(blob_id, self._where(blob_id))
         # The blob may have moved to a device that had been asked already.
         if reader is None and self._are_moved:
-            reader = self._open(blob_id)
+            reader = self._open(blob_id, self._where(blob_id))
         if reader is None:
             raise FileNotFoundError(f"there is no blob {blob_id.hex()}")
         return reader
 
-    def _open(self, blob_id: BlobId) -> BlobReader | None:
+    def _open(self, blob_id: BlobId, numbers: Iterator[int]) -> BlobReader | None:
         """The reader of a blob; None if all devices that may have it are there, and haven't.
 
         Raises:
@@ -499,7 +518,7 @@ class NodeBlobs(Blobs):
         """
         first = self.device_of(blob_id)
         trouble: CorruptionError | DeviceError | None = None
-        for number in self._where(blob_id):
+        for number in numbers:
             if number != first and self._is_silent(number):
                 trouble = trouble or DeviceHangsError(f"device {number}, which may have it, hangs")
                 continue

@@ -14,7 +14,6 @@ service asks no other node for anything, so that two nodes never wait for each o
 from __future__ import annotations
 
 import re
-from contextlib import closing
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, TypeVar
 
@@ -40,7 +39,6 @@ from rucket.model.copy_messages import (
 from rucket.model.crc32c import crc32c
 from rucket.model.errors import (
     CorruptionError,
-    DeviceError,
     LogPositionLostError,
     OperatingError,
     StorageFullError,
@@ -216,31 +214,16 @@ class CopiesApp:
         return [found[blob_id] for blob_id in blob_ids]
 
     async def _sizes(self, scope: Scope, receive: Receive) -> list[int | None]:
-        blob_ids = await _read_ids(self._tasks, scope, receive)
-        return await self._of_each(blob_ids, lambda some: [self._size(each) for each in some])
+        heads = await self._heads(scope, receive, 0)
+        return [None if head is None else head.size_bytes for head in heads]
 
-    async def _heads(self, scope: Scope, receive: Receive) -> list[BlobHead | None]:
-        blob_ids = await _read_ids(self._tasks, scope, receive)
-        return await self._of_each(blob_ids, lambda some: [self._head(each) for each in some])
-
-    def _head(self, blob_id: BlobId) -> BlobHead | None:
-        try:
-            with closing(self._store.open(blob_id)) as reader:
-                size_bytes = reader.size_bytes
-                return BlobHead(size_bytes, reader.read(0, min(size_bytes, HEAD_SIZE_BYTES)))
-        except (CorruptionError, DeviceError, FileNotFoundError):
-            return None
-
-    def _size(self, blob_id: BlobId) -> int | None:
-        """The size of a blob; None also where it can't be read: the asking node looks elsewhere."""
-        try:
-            reader = self._store.open(blob_id)
-        except (CorruptionError, DeviceError, FileNotFoundError):
-            return None
-        try:
-            return reader.size_bytes
-        finally:
-            reader.close()
+    async def _heads(
+        self, scope: Scope, receive: Receive, size_bytes: int = HEAD_SIZE_BYTES
+    ) -> list[BlobHead | None]:
+        blob_ids, head_of = await _read_ids(self._tasks, scope, receive), self._store.head_of
+        return await self._of_each(
+            blob_ids, lambda some: [head_of(each, size_bytes) for each in some]
+        )
 
     async def _delete(self, blob_ids: Sequence[BlobId]) -> None:
         permit = await self._permit_deletion(blob_ids)

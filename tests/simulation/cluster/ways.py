@@ -11,7 +11,7 @@ after, or never.
 
 from __future__ import annotations
 
-from contextlib import closing, suppress
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rucket.model.copy_messages import HEAD_SIZE_BYTES, decode_batch
@@ -241,16 +241,8 @@ class Way:
 
     def sizes(self, blob_ids: Sequence[BlobId]) -> list[int | None]:
         """See `Member.sizes`."""
-
-        def size(own: Any, blob_id: BlobId) -> int | None:
-            try:
-                reader = own.open(blob_id)
-            except (CorruptionError, DeviceError, FileNotFoundError):
-                return None
-            reader.close()
-            return int(reader.size_bytes)
-
-        return self._ask(lambda _, own: [size(own, each) for each in blob_ids])
+        heads = self._ask(lambda _, own: [own.head_of(each, 0) for each in blob_ids])
+        return [head and head.size_bytes for head in heads]
 
     def floor_hlc(self) -> int:
         """See `Member.floor_hlc`."""
@@ -258,16 +250,7 @@ class Way:
 
     def heads(self, blob_ids: Sequence[BlobId]) -> list[BlobHead | None]:
         """See `Member.heads`."""
-
-        def head(own: Any, blob_id: BlobId) -> BlobHead | None:
-            try:
-                with closing(own.open(blob_id)) as reader:
-                    data = reader.read(0, min(reader.size_bytes, HEAD_SIZE_BYTES))
-                    return BlobHead(reader.size_bytes, bytes(data))
-            except (CorruptionError, DeviceError, FileNotFoundError):
-                return None
-
-        return self._ask(lambda _, own: [head(own, each) for each in blob_ids])
+        return self._ask(lambda _, own: [own.head_of(each, HEAD_SIZE_BYTES) for each in blob_ids])
 
     def report(self) -> NodeReport:
         """See `Member.report`."""

@@ -115,7 +115,7 @@ class Node:
         )
         device = DeviceBlobs(self.files, packed)
         device.prepare()
-        marks = DeviceMarks(OsDisk(), str(self.directory / "marks"))
+        self.marks = marks = DeviceMarks(OsDisk(), str(self.directory / "marks"))
         self.own = NodeBlobs(
             [BlobDevice(0, str(self.directory), device, has_identity=False)],
             OsDisk(),

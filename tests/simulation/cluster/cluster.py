@@ -405,18 +405,26 @@ class Cluster:
             patience_s,
         )
 
+    def _age_orphans(self) -> None:
+        for node in self.present.values():
+            node.machine.clock.leap(_ORPHANS_ARE_OLD_AFTER_MS)
+        self._client_clock.leap(_ORPHANS_ARE_OLD_AFTER_MS)
+
     async def check_final_state(self, patience_s: float = _PATIENCE_S) -> None:
         """Checks that the nodes store exactly what they should, and that clients can read it."""
         checker = self.checker
+        left_over = partial(convergence.left_over, checker)
         await self.until_solved(
             lambda: convergence.too_narrow(checker, self.plan.fragments),
             NotWidenedError,
             patience_s,
         )
-        for node in self.present.values():
-            node.machine.clock.leap(_ORPHANS_ARE_OLD_AFTER_MS)
-        self._client_clock.leap(_ORPHANS_ARE_OLD_AFTER_MS)
-        await self.until_solved(lambda: convergence.left_over(checker), LeftOverError, patience_s)
+        self._age_orphans()
+        with suppress(LeftOverError):
+            await self.until_solved(left_over, LeftOverError, patience_s / 4)
+        if left_over():  # A replica of a failed write may have arrived after the leap.
+            self._age_orphans()
+            await self.until_solved(left_over, LeftOverError, patience_s)
         await self.until_repaired(patience_s)
         await self.read_all()
 

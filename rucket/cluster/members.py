@@ -6,19 +6,29 @@ They change while the process runs: callers ask each time.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from rucket.cluster.placement import GROUP_COUNT, ClusterMap, Policy, Rule
+from rucket.model.records import NodeState
 from rucket.store.blobs.blob_ids import coding_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Set as AbstractSet
 
     from rucket.model.names import BlobId
     from rucket.model.records import ClusterNode
+    from rucket.ports.clock import Clock
     from rucket.ports.copies import Member
+
+LEAVING_GRACE_S: Final = 5.0
+"""How long a node still counts for write quorums after it has begun to leave.
+
+Uploads in flight therefore succeed. Their commits arrive before the node first scans its blobs for
+the move, which is `rucket.cluster.blobs.surplus_removal.SETTLED_S` after the change.
+"""
 
 
 def counted_nodes(nodes: Iterable[ClusterNode], *, with_out: bool = False) -> list[ClusterNode]:
@@ -47,6 +57,7 @@ class Members:
 
     Args:
         rule: what copies are spread over until the cluster has agreed on a policy.
+        clock: measures `LEAVING_GRACE_S`. Without a clock, there is no grace period.
 
     Attributes:
         others: the ways to all other nodes that aren't gone.
@@ -55,7 +66,11 @@ class Members:
     """
 
     def __init__(
-        self, own: str, connect: Callable[[ClusterNode], Member], rule: Rule = Rule.REPLICATED
+        self,
+        own: str,
+        connect: Callable[[ClusterNode], Member],
+        rule: Rule = Rule.REPLICATED,
+        clock: Clock | None = None,
     ) -> None:
         self.own = own
         self.map = ClusterMap(())
@@ -66,6 +81,9 @@ class Members:
         self._first_policy = Policy(rule)
         self._nodes: dict[str, ClusterNode] = {}
         self._by_name: dict[str, Member] = {}
+        self._clock = clock
+        self._staying: frozenset[str] = frozenset()
+        self._counted_until_s: dict[str, float] = {}
 
     def update(self, nodes: Iterable[ClusterNode], policy: Policy | None = None) -> list[Member]:
         """Takes note of all nodes that aren't gone.
@@ -91,11 +109,41 @@ class Members:
         unused = [each for name, each in self._by_name.items() if by_name.get(name) is not each]
         self._nodes, self._by_name = known, by_name
         self.others = tuple(by_name.values())
+        self._note_leaving(known)
         self.full_map = ClusterMap(counted_nodes(known.values(), with_out=True), policy)
         cluster_map = ClusterMap(counted_nodes(known.values()), policy)
         if cluster_map != self.map:
             self.map = cluster_map
         return unused
+
+    def _note_leaving(self, known: dict[str, ClusterNode]) -> None:
+        if self._clock is not None:
+            new_until_s = self._clock.monotonic_s() + LEAVING_GRACE_S
+            until_s = self._counted_until_s | dict.fromkeys(self._staying, new_until_s)
+            self._counted_until_s = {
+                name: until_s[name]
+                for name, node in known.items()
+                if node.state is NodeState.LEAVING and name in until_s
+            }
+        self._staying = frozenset(
+            name for name, node in known.items() if node.state is NodeState.MEMBER
+        )
+
+    def is_staying(self, name: str) -> bool:
+        """Whether a node belongs to the cluster and is not leaving."""
+        return name in self._staying
+
+    def count_staying(self, names: AbstractSet[str]) -> int:
+        """How many of the nodes count for a write quorum.
+
+        A leaving node does not count after `LEAVING_GRACE_S`, because the node may be destroyed as
+        soon as it has moved the blobs that it has found.
+        """
+        staying = names & self._staying
+        if len(staying) == len(names) or self._clock is None:
+            return len(staying)
+        now_s, until_s = self._clock.monotonic_s(), self._counted_until_s
+        return len(staying) + sum(now_s < until_s.get(name, now_s) for name in names - staying)
 
     @property
     def out(self) -> frozenset[str]:

@@ -63,7 +63,7 @@ class FragmentWriters(BlobWriter):
         self._own_writer: BlobWriter | None = None
         self._uploads: dict[int, CopyUpload] = {}
         self._needed_count = 0
-        self._quorum = WriteQuorum(threads, [blob_id], 0, 0)
+        self._quorum: WriteQuorum
         self._is_finished = False
 
     def start(self, members: Members, holders: Sequence[str], needed_count: int) -> FragmentWriters:
@@ -77,10 +77,12 @@ class FragmentWriters(BlobWriter):
         if members.own in holders:
             self._own_number = holders.index(members.own)
             self._own_writer = self._own.take_copy(self._id, size_bytes)
-            needed_count -= 1
         others = {number: members.of([name]) for number, name in enumerate(holders)}
         there = {number: found[0] for number, found in others.items() if found}
-        self._quorum = WriteQuorum(self._threads, [self._id], len(there), needed_count)
+        names = [name for number, name in enumerate(holders) if number in there]
+        if self._own_writer is not None:
+            names.append(members.own)
+        self._quorum = WriteQuorum(self._threads, [self._id], members, names, needed_count)
         self._uploads = {
             number: member.send(self._id, size_bytes, self._quorum.told_by(member))
             for number, member in there.items()

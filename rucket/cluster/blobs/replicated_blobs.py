@@ -194,7 +194,7 @@ class ReplicatedBlobs(Blobs):
             groups.setdefault(tuple(self.keepers_of(blob_id)), []).append((blob_id, body))
         quorums = []
         for keepers, blobs in groups.items():
-            quorum = self.quorum_for([blob_id for blob_id, _ in blobs], len(keepers), level)
+            quorum = self.quorum_for([blob_id for blob_id, _ in blobs], keepers, level)
             batch = encode_batch(blobs)
             for member in keepers:
                 member.send_batch(batch, quorum.told_by(member))
@@ -225,7 +225,9 @@ class ReplicatedBlobs(Blobs):
         there = [member for member in ranked if not member.is_away]
         well = [member for member in there if not member.is_unwell]
         unwell = [member for member in there if member not in well]
-        return (well + unwell)[: self._members.map.policy.copy_count - 1]
+        # The local replica of a leaving node is lost with that node.
+        own_count = int(self._members.is_staying(self._members.own))
+        return (well + unwell)[: self._members.map.policy.copy_count - own_count]
 
     def _needed_count(self, level: Level) -> int:
         """How many others have to have a copy."""
@@ -250,11 +252,12 @@ class ReplicatedBlobs(Blobs):
         return WriteQuorumError(self._needed_count(level) + 1, self._copy_count)
 
     def quorum_for(
-        self, blob_ids: Sequence[BlobId], keeper_count: int, level: Level
+        self, blob_ids: Sequence[BlobId], keepers: Sequence[Member], level: Level
     ) -> WriteQuorum:
         """Counts the copies of new blobs that others are about to get."""
-        needed_count = self._needed_count(level)
-        return WriteQuorum(self._threads, blob_ids, keeper_count, needed_count)
+        members = self._members
+        names = [members.own, *(member.name for member in keepers)]
+        return WriteQuorum(self._threads, blob_ids, members, names, self._needed_count(level) + 1)
 
     def await_enough(
         self, quorums: Sequence[WriteQuorum], blob_ids: Sequence[BlobId], level: Level
@@ -340,7 +343,7 @@ class _ReplicatedWriter(BlobWriter):
     def _begin(self, blob_id: BlobId) -> WriteQuorum:
         if self._quorum is None:
             keepers = self._blobs.keepers_of(blob_id)
-            quorum = self._quorum = self._blobs.quorum_for([blob_id], len(keepers), self._level)
+            quorum = self._quorum = self._blobs.quorum_for([blob_id], keepers, self._level)
             self._uploads = [
                 member.send(blob_id, self._size_bytes, quorum.told_by(member)) for member in keepers
             ]

@@ -1,4 +1,4 @@
-"""Write quorums: how many replicas, or fragments, of a new blob are durable before its answer."""
+"""Decides when enough replicas or fragments of a new blob are durable to acknowledge its write."""
 
 from __future__ import annotations
 
@@ -7,53 +7,69 @@ from typing import TYPE_CHECKING
 from rucket import removal
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Collection, Sequence
 
+    from rucket.cluster.members import Members
     from rucket.model.names import BlobId
     from rucket.ports.copies import Member
     from rucket.ports.threads import Threads
 
 
 class WriteQuorum:
-    """Counts the nodes that have taken replicas of some blobs, until a quorum has or can't.
+    """Counts the nodes that have stored some blobs, until a quorum is reached or is impossible.
+
+    A node that leaves the cluster during a long upload stops counting (`Members.count_staying`).
 
     Args:
-        count: how many nodes will tell.
-        needed_count: how many have to have them.
+        names: the nodes that receive the blobs. If this node is among them, its own replica or
+            fragment must be durable before `wait` is called.
+        needed_count: how many of these nodes must store the blobs.
     """
 
     def __init__(
-        self, threads: Threads, blob_ids: Sequence[BlobId], count: int, needed_count: int
+        self,
+        threads: Threads,
+        blob_ids: Sequence[BlobId],
+        members: Members,
+        names: Collection[str],
+        needed_count: int,
     ) -> None:
         self._lock = threads.lock()
         self._decided = threads.signal()
         self._blob_ids = blob_ids
-        self._pending_count = count
+        self._members = members
         self._needed_count = needed_count
+        self._possible = frozenset(names)
+        self._confirmed = self._possible & {members.own}
         self._holders: list[Member] = []
-        self._is_given_up = False
-        self._is_decided = needed_count == 0 or self.is_hopeless
-        if self._is_decided:
-            self._decided.set()
+        self._is_given_up = self._is_awaited = False
 
     @property
     def is_hopeless(self) -> bool:
-        """Whether too few can get them any more."""
-        return len(self._holders) + self._pending_count < self._needed_count
+        """Whether so many nodes have failed that no quorum is possible."""
+        return self._members.count_staying(self._possible) < self._needed_count
+
+    @property
+    def _is_reached(self) -> bool:
+        return self._members.count_staying(self._confirmed) >= self._needed_count
+
+    @property
+    def _is_decided(self) -> bool:
+        return self._confirmed == self._possible or self._is_reached or self.is_hopeless
 
     def told_by(self, member: Member) -> Callable[[bool], None]:
-        """A callback that is told, once, whether a node has the blobs."""
+        """Returns a callback that reports once whether a node has stored the blobs."""
 
         def ended(has_them: bool) -> None:  # noqa: FBT001 - a port calls it
             with self._lock:
-                self._pending_count -= 1
                 if has_them:
                     self._holders.append(member)
+                    self._confirmed |= {member.name}
+                else:
+                    self._possible -= {member.name}
                 is_unwanted = has_them and self._is_given_up
-                decides = not self._is_decided and (
-                    len(self._holders) >= self._needed_count or self.is_hopeless
-                )
-                self._is_decided = self._is_decided or decides
+                decides = self._is_awaited and self._is_decided
+                self._is_awaited = self._is_awaited and not decides
             if decides:
                 self._decided.set()
             if is_unwanted:
@@ -62,12 +78,16 @@ class WriteQuorum:
         return ended
 
     def wait(self) -> bool:
-        """Returns whether enough have them, as soon as that is clear. Blocks."""
+        """Blocks until the outcome is known, and returns whether the quorum was reached."""
+        with self._lock:
+            if self._is_decided:
+                return self._is_reached
+            self._is_awaited = True
         self._decided.wait()
-        return not self.is_hopeless
+        return self._is_reached
 
     def give_up(self) -> None:
-        """No node is to keep them, whether it has them now or gets them yet."""
+        """Deletes the blobs on every peer that has stored them or still stores them."""
         with self._lock:
             self._is_given_up = True
             holders = list(self._holders)

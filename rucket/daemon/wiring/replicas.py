@@ -110,9 +110,8 @@ def connect_cluster(settings: ClusterSettings, index: IndexReader | None) -> Clu
         client = HttpClient(url, ANSWER_S, identity.client, server_name(node.name), clock)
         return CopiesClient(node.name, client, clock)
 
-    cluster = ClusterParts(
-        settings, identity, Members(settings.node_id, connect, settings.placement)
-    )
+    members = Members(settings.node_id, connect, settings.placement, SystemClock())
+    cluster = ClusterParts(settings, identity, members)
     if index is not None:
         cluster.update(read_cluster(index, settings))
     return cluster

@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Final
 
+from rucket.cluster import members
 from rucket.cluster.blobs import replica_repair, surplus_removal, surplus_replicas
 from rucket.cluster.consensus import journal
 from rucket.cluster.log import catch_up, raft_log_storage
@@ -41,6 +42,7 @@ def small_limits(*, has_short_journals: bool) -> Iterator[None]:
         (index_freshness, "LOOK_S", 0.5),
         (index_freshness, "AGE_S_MAX", 2.0),
         (surplus_removal, "SETTLED_S", 4.0),
+        (members, "LEAVING_GRACE_S", 0.5),
         (surplus_replicas, "INTERVAL_S", 10.0),
         (surplus_replicas, "RETRY_S", 1.0),
     ]

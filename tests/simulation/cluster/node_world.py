@@ -310,7 +310,7 @@ class NodeWorld(World):
         """The nodes, as a process knows them."""
         if process not in self._members:
             ways = self._ways[process] = Ways(self, process)
-            members = Members(self.name, lambda node: ways.to(node.name))  # type: ignore[arg-type,return-value]
+            members = Members(self.name, lambda node: ways.to(node.name), clock=self.machine.clock)
             known = read_cluster(self.machine.index_file.open(process), self.described)  # type: ignore[arg-type]
             members.update(known.nodes, known.policy)
             self._members[process] = members

@@ -3,6 +3,7 @@
 1. No stored replica or fragment is overwritten.
 2. No removal by Rucket leaves a live blob with fewer distinct copies than its target.
 3. A blob has a write quorum of copies when it becomes live, less the copies that faults destroyed.
+   A blob that becomes live while a node leaves still has that quorum when the node is retired.
 4. Re-encoding replaces a blob only with a blob that is complete or has as many spare copies.
 
 Together these imply that every live blob is readable unless faults exceeded its tolerance. A blob
@@ -19,6 +20,7 @@ from typing import TYPE_CHECKING
 from rucket.cluster.members import counted_nodes, holders_of
 from rucket.cluster.placement import COPY_COUNT, ClusterMap, Policy, agreed_policy
 from rucket.model.names import BlobId
+from rucket.model.records import NodeState
 from rucket.ports.index import Table
 from rucket.state.commands import MoveExtent, decode_command
 from rucket.state.rows import agreed_placement, applied_position, cluster_nodes
@@ -83,6 +85,7 @@ class SafetyChecker:
         self._scheduler = observer.scheduler
         self._position = 0
         self._ever_live: set[BlobId] = set()
+        self._live_when_leaving: dict[str, set[BlobId]] = {}
         self._destroyed_s: defaultdict[BlobId, list[float]] = defaultdict(list)
         self._spare_counts_at_birth: dict[BlobId, dict[BlobId, int]] = {}
         self._replaced: dict[BlobId, BlobId] = {}
@@ -98,8 +101,12 @@ class SafetyChecker:
     def retire(self, node: str) -> None:
         """Discards the disk of a node that Rucket has reported as safe to stop for good."""
         for blob_id, copies in self.inventories.pop(node).copies.items():
-            for copy in copies.values():
-                self.removed(node, blob_id, copy)
+            if blob_id in self._live_when_leaving[node]:
+                for copy in copies.values():
+                    self.removed(node, blob_id, copy)
+            elif blob_id in self.live:
+                # Its last copies may still be in flight, but the quorum must be on other nodes.
+                self._require_write_quorum(blob_id, f"the retirement of node {node} leaves")
 
     # --- counting
 
@@ -225,18 +232,24 @@ class SafetyChecker:
         if cluster_map != self.cluster_map:
             self.cluster_map = cluster_map
         self.live = {BlobId(key) for key in index.tables[Table.BLOB_REFERENCES].keys}
+        for name, node in self.nodes.items():
+            if node.state is not NodeState.MEMBER:
+                self._live_when_leaving.setdefault(name, self.live)
         for blob_id in sorted(self.live - self._ever_live):
             self._ever_live.add(blob_id)
             self._check_new(blob_id)
 
-    def _check_new(self, blob_id: BlobId) -> None:
+    def _require_write_quorum(self, blob_id: BlobId, event: str) -> None:
         count, destroyed_count = self.count(blob_id), len(self._destroyed_s.get(blob_id, ()))
         if count + destroyed_count <= needed_to_read(blob_id):
             raise TooFewCopiesError(
-                f"the index now references {self.describe(blob_id)}, which has {count} distinct "
-                f"copies. A write needs {needed_to_read(blob_id) + 1}, and faults destroyed "
-                f"{destroyed_count}"
+                f"{event} {self.describe(blob_id)}, which has {count} distinct copies. A write "
+                f"needs {needed_to_read(blob_id) + 1}, and faults destroyed {destroyed_count}"
             )
+
+    def _check_new(self, blob_id: BlobId) -> None:
+        self._require_write_quorum(blob_id, "the index now references")
+        count, destroyed_count = self.count(blob_id), len(self._destroyed_s.get(blob_id, ()))
         spare_counts = self._spare_counts_at_birth.pop(blob_id, {})
         if (old := self._replaced.get(blob_id)) in spare_counts:
             spare_count = min(spare_counts[old], self._spare_count(old))

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 
 from rucket.model.records import NULL_VERSION, Conflict, VersionName
 from rucket.ports.index import Table
+from rucket.state.cluster_version import cluster_version
 from rucket.state.object_versions import name_of
 from rucket.state.outcomes import Committed, Outcome
 from rucket.state.rows import (
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
     from rucket.state.commands import ForgetHistory
     from rucket.state.deferred_deletions import Removal
 
+_KEEPS_FOREIGN_FROM_VERSION = 4
 _U64 = struct.Struct(">Q")
 _U64_MAX = 2**64 - 1
 
@@ -77,6 +79,21 @@ def put_tombstone(
     """Writes a tombstone."""
     row_key = history_key(bucket_name, key, version)
     transaction.put(Table.TOMBSTONES, row_key, TOMBSTONE.encode(stone))
+
+
+def keep_foreign_tombstone(
+    transaction: Transaction, bucket_name: str, key: str, version: VersionName, stone: Tombstone
+) -> None:
+    """Stores a tombstone of another owner's bucket, which may still win the name in this region.
+
+    A tombstone of the present bucket is never displaced.
+    """
+    if cluster_version(transaction) < _KEEPS_FOREIGN_FROM_VERSION:
+        return
+    value = transaction.get(Table.TOMBSTONES, history_key(bucket_name, key, version))
+    known = None if value is None else TOMBSTONE.decode(value)
+    if known is None or (known.owner_id == stone.owner_id and known.hlc < stone.hlc):
+        put_tombstone(transaction, bucket_name, key, version, stone)
 
 
 def find_conflict(

@@ -40,6 +40,7 @@ from rucket.state.tombstones import (
     find_conflict,
     find_tombstone,
     is_of_bucket,
+    keep_foreign_tombstone,
     note_conflict,
     put_tombstone,
 )
@@ -169,12 +170,13 @@ def merge_removal(
     stone, place = command.tombstone, (command.bucket_name, command.key)
     if stone.hlc >= hlc:
         return Conflicted()
+    noted = msgspec.structs.replace(stone, noted_hlc=hlc)
     if not is_of_bucket(transaction, command.bucket_name, stone):
+        keep_foreign_tombstone(transaction, *place, command.version, noted)
         return Committed(hlc, existed=True)
     known = find_tombstone(transaction, *place, command.version)
     if known is not None and known.hlc >= stone.hlc:
         return Committed(hlc, existed=True)
-    noted = msgspec.structs.replace(stone, noted_hlc=hlc)
     put_tombstone(transaction, *place, command.version, noted)
     if find_statistics(transaction, command.bucket_id) is None:
         return Committed(hlc)

@@ -160,7 +160,7 @@ class RegionWitness(EventWitness):
                 return all(self._is_there(change, metadata, other) for metadata, _ in versions)
             case RemovalChange():
                 removal = find_removal(here, change)
-                if removal is None:
+                if removal is None or self._clashes(change.bucket_name, other):
                     return True
                 stone = find_tombstone(there, change.bucket_name, change.key, removal[0])
                 return stone is not None and stone.hlc >= hlc

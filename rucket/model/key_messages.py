@@ -24,9 +24,6 @@ from rucket.model.region_messages import (  # noqa: TC001 -- msgspec reads annot
 
 OBJECTS_PER_REQUEST_MAX: Final = 200
 
-FORWARDED_TLS_HEADER: Final = "x-rucket-forwarded-tls"
-"""The TLS version of the client whose request is forwarded. Bucket policies can test it."""
-
 
 class ObjectRef(Record, frozen=True):
     """A version of a key. A `version` of None means the newest version or delete marker."""

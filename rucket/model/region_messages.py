@@ -48,6 +48,9 @@ Host header names, or empty for a path-style request. It is not a header of its 
 releases would forward such a header from a client unchanged.
 """
 
+FORWARDED_TLS_PARAMETER: Final = ";tls="
+"""The last parameter of `FORWARDED_HEADER`: the client's TLS version, which policies can test."""
+
 FORWARDED_SCHEME_HEADER: Final = "x-rucket-forwarded-scheme"
 FORWARDED_TRACE_HEADER: Final = "x-rucket-traceparent"
 """The ``traceparent`` of a forwarded request. The standard header may be covered by the

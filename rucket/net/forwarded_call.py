@@ -14,10 +14,10 @@ from urllib.parse import quote
 from typing_extensions import override
 
 from rucket.model.errors import RegionUnreachableError
-from rucket.model.key_messages import FORWARDED_TLS_HEADER
 from rucket.model.region_messages import (
     FORWARDED_HEADER,
     FORWARDED_SCHEME_HEADER,
+    FORWARDED_TLS_PARAMETER,
     FORWARDED_TRACE_HEADER,
 )
 from rucket.net.http_client import FAILURES
@@ -61,9 +61,8 @@ class ForwardedCall(ForwardedStream):
         self._throttle = throttle
         self._headers = {name: text for name, text in request.headers.items() if name not in _OWN}
         self._headers |= {
-            FORWARDED_HEADER: request.remote,
+            FORWARDED_HEADER: request.remote + FORWARDED_TLS_PARAMETER + request.tls_version,
             FORWARDED_SCHEME_HEADER: request.scheme,
-            FORWARDED_TLS_HEADER: request.tls_version,
         }
         if trace:
             self._headers[FORWARDED_TRACE_HEADER] = trace

@@ -20,11 +20,12 @@ from rucket.model.errors import (
     StorageFullError,
     UnknownFormatError,
 )
-from rucket.model.key_messages import FORWARDED_TLS_HEADER, ConditionalWrite, KeyRequest
+from rucket.model.key_messages import ConditionalWrite, KeyRequest
 from rucket.model.region_messages import (
     FORWARDED_BUCKET_PARAMETER,
     FORWARDED_HEADER,
     FORWARDED_SCHEME_HEADER,
+    FORWARDED_TLS_PARAMETER,
     MESSAGE_SIZE_BYTES_MAX,
     PATH,
     PIECE_SIZE_BYTES_MAX,
@@ -56,7 +57,6 @@ IDLE_S_MAX: Final = 60.0
 
 _FORWARDED: Final = FORWARDED_HEADER.encode()
 _FORWARDED_SCHEME: Final = FORWARDED_SCHEME_HEADER.encode()
-_FORWARDED_TLS: Final = FORWARDED_TLS_HEADER.encode()
 _ID = "[0-9a-f]{32}"
 _PIECE = re.compile(rf"/uploads/([0-9a-f]{{48}})/({_ID})/([0-9]{{1,5}})")
 
@@ -88,6 +88,7 @@ class RegionsApp:
         headers = dict(scope["headers"])
         if _FORWARDED in headers:
             forwarded = headers[_FORWARDED].decode("latin-1")
+            forwarded, _, tls_version = forwarded.partition(FORWARDED_TLS_PARAMETER)
             remote, has_bucket, bucket = forwarded.partition(FORWARDED_BUCKET_PARAMETER)
             host, _, port = remote.rpartition(":")
             scheme = headers.get(_FORWARDED_SCHEME, b"http").decode("latin-1")
@@ -95,8 +96,7 @@ class RegionsApp:
             scope = {**scope, "client": client, "scheme": scheme, IS_FORWARDED: True}
             if has_bucket:
                 scope[FORWARDED_BUCKET] = unquote(bucket)
-            if _FORWARDED_TLS in headers:
-                scope[TLS_VERSION] = headers[_FORWARDED_TLS].decode("latin-1")
+            scope[TLS_VERSION] = tls_version
             await self._s3(scope, receive, send)
             return
         try:

@@ -1,0 +1,28 @@
+"""The TLS version that policies see in a request that another region has forwarded."""
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+
+from rucket.model.region_messages import FORWARDED_HEADER
+from rucket.ports.asgi import TLS_VERSION
+from rucket.wire.internode.region_server import RegionsApp
+
+
+@pytest.mark.parametrize(
+    ("forwarded", "expected"),
+    [(b"10.0.0.1:5;bucket=;tls=1.2", "1.2"), (b"10.0.0.1:5;bucket=;tls=", ""), (b"10.0.0.1:5", "")],
+    ids=["TLS", "plain", "previous release"],
+)
+def test_only_the_forwarding_region_states_the_tls_version(forwarded, expected):
+    seen = []
+
+    async def s3(scope, _receive, _send):
+        seen.append((scope[TLS_VERSION], scope["client"]))
+
+    headers = [(FORWARDED_HEADER.encode(), forwarded), (b"x-rucket-forwarded-tls", b"1.3")]
+    app = RegionsApp(SimpleNamespace(commits=None), s3)
+    asyncio.run(app({"headers": headers, TLS_VERSION: "1.3"}, None, None))
+
+    assert seen == [(expected, ("10.0.0.1", 5))]

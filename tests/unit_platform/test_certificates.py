@@ -11,7 +11,12 @@ from typing import Any
 import pytest
 
 from rucket_platform.errors import TopologyError
-from rucket_platform.hosts import agent
+from rucket_platform.hosts.agent import (
+    certificates,
+    layout,
+    system,
+)
+from rucket_platform.hosts.agent.messages import Refused
 from rucket_platform.provider import authority
 from rucket_platform.provider.certificates import CertificatesKind
 from rucket_platform.provider.properties import UNKNOWN
@@ -185,19 +190,19 @@ def test_a_host_gets_a_certificate_beside_its_settings(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     """A node of somebody else's keeps what it has."""
-    monkeypatch.setattr(agent, "SETTINGS", tmp_path / "rucket")
-    monkeypatch.setattr(agent, "_account", lambda: pwd.getpwuid(os.getuid()))
+    monkeypatch.setattr(layout, "SETTINGS", tmp_path / "rucket")
+    monkeypatch.setattr(system, "account", lambda: pwd.getpwuid(os.getuid()))
     monkeypatch.setattr(os, "chown", lambda *_: None)
     owner = {"stack": "test", "region": "eu", "node": "eu-1"}
 
-    agent.certify({"owner": owner, "certificate": "one", "key": "two"})
+    certificates.certify({"owner": owner, "certificate": "one", "key": "two"})
     key = tmp_path / "rucket" / "tls" / "key.pem"
     written = key.stat()
-    agent.certify({"owner": owner, "certificate": "other", "key": "two"})
+    certificates.certify({"owner": owner, "certificate": "other", "key": "two"})
     (tmp_path / "rucket" / "node.json").write_text('{"stack": "another"}')
 
     assert (written.st_mode & 0o777, key.read_text()) == (0o600, "two")
     assert key.stat().st_ino == written.st_ino
     assert key.with_name("certificate.pem").read_text() == "other"
-    with pytest.raises(agent.Refused):
-        agent.certify({"owner": owner, "certificate": "one", "key": "two"})
+    with pytest.raises(Refused):
+        certificates.certify({"owner": owner, "certificate": "one", "key": "two"})

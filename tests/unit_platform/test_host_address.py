@@ -10,8 +10,9 @@ import pytest
 
 from rucket.config.cluster import ClusterSettings
 from rucket_platform.errors import HostKeyUnknown, ResourceRefused
+from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.checks import look, wait_for_boot
-from rucket_platform.hosts.connection import ask
+from rucket_platform.hosts.connection import call
 from rucket_platform.hosts.nodes import HostNodes
 from rucket_platform.provider.certificates import CertificatesKind
 from rucket_platform.provider.host_check import HostCheckKind
@@ -149,7 +150,7 @@ def test_a_declared_key_is_the_only_one_that_a_host_may_have(
     ssh(monkeypatch, tmp_path, f'echo "$@" > {tmp_path}/arguments; eval "${{@: -1}}"')
     host = Host("a", "10.0.0.1", host_key=HOST_KEY)
 
-    ask(host, "connect", addresses=[])
+    call(host, messages.CONNECT, {"addresses": []})
 
     arguments = (tmp_path / "arguments").read_text().split()
     (known,) = (word for word in arguments if word.startswith("UserKnownHostsFile="))
@@ -158,4 +159,4 @@ def test_a_declared_key_is_the_only_one_that_a_host_may_have(
 
     ssh(monkeypatch, tmp_path, "echo 'Host key verification failed.' >&2; exit 255")
     with pytest.raises(HostKeyUnknown, match="another machine answers there"):
-        ask(host, "connect", addresses=[])
+        call(host, messages.CONNECT, {"addresses": []})

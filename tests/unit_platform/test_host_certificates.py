@@ -17,7 +17,12 @@ import pytest
 
 from rucket.daemon.tls_certificate import RenewedCertificate
 from rucket_platform.errors import SubstrateError
-from rucket_platform.hosts import agent
+from rucket_platform.hosts.agent import (
+    certificates,
+    layout,
+    system,
+)
+from rucket_platform.hosts.agent.messages import Refused
 from rucket_platform.hosts.nodes import HostNodes
 from rucket_platform.provider.authority import Identity, issue, make_authority
 from rucket_platform.provider.host_node import host_plan
@@ -67,7 +72,7 @@ class Server(HTTPServer):
 
 def certify(identity: Identity, **more: Any) -> dict[str, Any]:
     texts = {"certificate": identity.certificate, "key": identity.key}
-    return agent.certify(
+    return certificates.certify(
         {"owner": OWNER, **texts, "has_turn": True, "digest": "1", "timeout_s": 30, **more}
     )
 
@@ -75,10 +80,10 @@ def certify(identity: Identity, **more: Any) -> dict[str, Any]:
 @pytest.fixture
 def server(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Server]:
     """A node that serves with the old certificate."""
-    monkeypatch.setattr(agent, "SETTINGS", tmp_path)
-    monkeypatch.setattr(agent, "HIDDEN", tmp_path / "hidden.conf")
-    monkeypatch.setattr(agent, "_HEALTH_TIMEOUT_S", 30.0)
-    monkeypatch.setattr(agent, "_account", lambda: pwd.getpwuid(os.getuid()))
+    monkeypatch.setattr(layout, "SETTINGS", tmp_path)
+    monkeypatch.setattr(layout, "HIDDEN", tmp_path / "hidden.conf")
+    monkeypatch.setattr("rucket_platform.hosts.agent.server.HEALTH_TIMEOUT_S", 30.0)
+    monkeypatch.setattr(system, "account", lambda: pwd.getpwuid(os.getuid()))
     monkeypatch.setattr(os, "chown", lambda *_: None)
     certify(OLD, has_turn=False)
     with Server(tmp_path / "tls") as made:
@@ -122,7 +127,7 @@ def test_a_node_that_is_not_well_gets_its_certificate_back(
     """And the reason is told."""
     setattr(server, fault, False)
 
-    with pytest.raises(agent.Refused, match=reason):
+    with pytest.raises(Refused, match=reason):
         certify(NEW, timeout_s=0)
 
     assert server.has() == OLD
@@ -130,7 +135,7 @@ def test_a_node_that_is_not_well_gets_its_certificate_back(
 
 def test_a_pair_that_can_not_be_used_does_not_stay(server: Server) -> None:
     """The server would go on with the one before, and fail at its next start."""
-    with pytest.raises(agent.Refused, match="can't be used there"):
+    with pytest.raises(Refused, match="can't be used there"):
         certify(Identity(NEW.certificate, OLD.key))
 
     assert server.has() == OLD

@@ -14,8 +14,13 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from rucket_platform.errors import FaultError
+from rucket_platform.faults import host_agent
 from rucket_platform.faults.hosts import BreakableHost, HostFault
-from rucket_platform.hosts import agent
+from rucket_platform.hosts.agent import (
+    layout,
+    system,
+)
+from rucket_platform.hosts.agent.messages import Refused
 from rucket_platform.targets.stack import hosts_of
 from rucket_platform.wait import wait_until
 
@@ -34,7 +39,7 @@ with open("{journal}", "a") as journal:
     journal.write(json.dumps(request) + "\\n")
 node = {{"pid": 1, "is_ready": True, "is_enabled": True, "has_data": True, "used_bytes": 0}}
 digests = dict.fromkeys(("config_digest", "unit_digest", "release", "applied", "tls_digests"))
-boot = {{"boot_id": "first" if request["operation"] == "harm" else "second"}}
+boot = {{"boot_id": "first" if request["operation"] == "inject_fault" else "second"}}
 print(json.dumps({refused} or {{**node, **digests, **boot}}))
 """
 
@@ -95,7 +100,7 @@ def test_a_host_is_broken_and_mended_by_ssh(
     host().mend(fault, boot_id)
 
     asked = [json.loads(line) for line in journal.read_text().splitlines()]
-    assert [one["operation"] for one in asked] == ["harm", "mend", "observe"]
+    assert [one["operation"] for one in asked] == ["inject_fault", "clear_fault", "observe"]
     assert asked[0]["fault"] == fault.name
     assert asked[0]["owner"] == OWNER
     assert asked[0]["lasts_s"] == 300
@@ -115,13 +120,13 @@ def test_a_host_of_somebody_else_is_left_alone(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     """Nothing is run there."""
-    monkeypatch.setattr(agent, "SETTINGS", tmp_path)
-    monkeypatch.setattr(agent, "_run", lambda *command, **_: pytest.fail(f"ran {command}"))
+    monkeypatch.setattr(layout, "SETTINGS", tmp_path)
+    monkeypatch.setattr(system, "run", lambda *command, **_: pytest.fail(f"ran {command}"))
     (tmp_path / "node.json").write_text(json.dumps({**OWNER, "stack": "other"}))
 
     for fault in HostFault:
-        with pytest.raises(agent.Refused, match="doesn't have node eu/eu-1 of stack test"):
-            agent.harm({"fault": fault.name, "owner": OWNER})
+        with pytest.raises(Refused, match="doesn't have node eu/eu-1 of stack test"):
+            host_agent.inject_fault({"fault": fault.name, "owner": OWNER})
 
 
 def test_a_host_answers_before_it_reboots(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
@@ -135,10 +140,10 @@ def test_a_host_answers_before_it_reboots(monkeypatch: pytest.MonkeyPatch, tmp_p
         (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
         (tmp_path / name).chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-    monkeypatch.setattr(agent, "SETTINGS", tmp_path)
+    monkeypatch.setattr(layout, "SETTINGS", tmp_path)
     (tmp_path / "node.json").write_text(json.dumps(OWNER))
 
-    answer = agent.harm({"fault": "REBOOT", "owner": OWNER, "data_dir": str(tmp_path)})
+    answer = host_agent.inject_fault({"fault": "REBOOT", "owner": OWNER, "data_dir": str(tmp_path)})
 
     assert answer["boot_id"]
     assert not down.exists()
@@ -152,7 +157,7 @@ def test_a_fault_ends_when_it_is_mended_or_its_time_is_over(
     """Whoever began it may be gone by then."""
     undone = tmp_path / "undone"
     started = tmp_path / "started"
-    command = agent.undo_later(f"touch {undone}", 60 if is_ended else 1)
+    command = host_agent.undo_later(f"touch {undone}", 60 if is_ended else 1)
     command[-1] = f"{command[-1].replace('sleep', f'touch {started}; sleep')}"
     process = subprocess.Popen(command, start_new_session=True)
     wait_until(started.exists, timeout_s=10, what="the wait to begin")
@@ -170,7 +175,7 @@ def test_a_fault_is_taken_back_whole_however_often_its_unit_is_told_to_end(tmp_p
     begun, undone = tmp_path / "begun", tmp_path / "undone"
     undo = f"touch {begun}; sleep 1 && touch {undone}"
     waiting = tmp_path / "waiting"
-    command = agent.undo_later(undo, 60)
+    command = host_agent.undo_later(undo, 60)
     command[-1] = command[-1].replace("sleep 60", f"touch {waiting}; sleep 60")
     process = subprocess.Popen(command, start_new_session=True)
     wait_until(waiting.exists, timeout_s=10, what="the wait to begin")
@@ -188,7 +193,7 @@ def test_a_fault_is_taken_back_whole_however_often_its_unit_is_told_to_end(tmp_p
 )
 def test_nftables_understands_how_a_host_is_cut_off() -> None:
     """Nothing is changed by looking."""
-    rules = agent.nftables_rules([9000, 9002, 9002])
+    rules = host_agent.nftables_rules([9000, 9002, 9002])
 
     done = subprocess.run(["nft", "--check", rules], capture_output=True, text=True, check=False)
 
@@ -200,7 +205,7 @@ def test_nftables_understands_how_a_host_is_cut_off() -> None:
 )
 def test_a_host_is_cut_off_by_rules_that_can_be_taken_back() -> None:
     """With iptables, in a network of its own: nothing else notices."""
-    begin, end = agent.cut_off_commands(list(range(9000, 9020)))
+    begin, end = host_agent.cut_off_commands(list(range(9000, 9020)))
     script = "; ".join(["set -e", *map(shlex.join, begin), "iptables -S", "echo --", end])
     alone = ["unshare", "--net", "sh", "-c", f"{script}; iptables -S; ip6tables -S"]
 
@@ -224,9 +229,9 @@ def test_a_disk_is_filled_and_freed(monkeypatch: pytest.MonkeyPatch, tmp_path: P
         taken.append(size_bytes)
 
     monkeypatch.setattr(os, "posix_fallocate", allocate)
-    monkeypatch.setattr(agent, "_run", lambda *_, **__: "")
-    agent._fill(tmp_path / agent._BALLAST)
+    monkeypatch.setattr(system, "run", lambda *_, **__: "")
+    host_agent.fill(tmp_path / host_agent.BALLAST)
 
     assert room_bytes - sum(taken) < 4096
-    agent.mend({"data_dir": str(tmp_path)})
+    host_agent.clear_fault({"data_dir": str(tmp_path)})
     assert list(tmp_path.iterdir()) == []

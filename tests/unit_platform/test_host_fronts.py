@@ -10,7 +10,14 @@ from typing import Any
 
 import pytest
 
-from rucket_platform.hosts import agent
+from rucket_platform.hosts.agent import (
+    layout,
+    releases,
+    server,
+    services,
+    system,
+)
+from rucket_platform.hosts.agent.messages import Refused
 from rucket_platform.hosts.release import install_front
 from rucket_platform.provider.endpoint import EndpointKind, Fronts
 from rucket_platform.provider.resource_kind import Effect
@@ -68,7 +75,7 @@ def test_a_host_runs_the_front_of_its_release(
 
     request = json.loads(asked.read_text())
     (service,) = request["services"]
-    assert (request["operation"], request["place"]) == ("watch", "/etc/rucket-front")
+    assert (request["operation"], request["place"]) == ("start_services", "/etc/rucket-front")
     assert service["programs"] == [["/opt/rucket/1/bin/rucket-front"]]
     assert service["health"] == "https://127.0.0.1:443/minio/health/ready"
     assert state["endpoint"] == "https://10.0.0.1:443"
@@ -89,12 +96,12 @@ def test_a_front_is_a_service_that_may_take_a_low_port(
 ) -> None:
     """Monitoring of the same host is left alone."""
     systemd, place = Systemd(), tmp_path / "etc"
-    for name, path in {"FRONT": place, "UNITS": tmp_path, "_STATES": tmp_path / "states"}.items():
-        monkeypatch.setattr(agent, name, path)
-    monkeypatch.setattr(agent, "_ENGINE", engine)
-    monkeypatch.setattr(agent, "_run", systemd.run)
-    monkeypatch.setattr(agent, "_is_ready", lambda _: bool(systemd.active))
-    monkeypatch.setattr(agent, "_is_taken", lambda _: False)
+    for name, path in {"FRONT": place, "UNITS": tmp_path, "STATES": tmp_path / "states"}.items():
+        monkeypatch.setattr(layout, name, path)
+    monkeypatch.setattr(layout, "ENGINE", engine)
+    monkeypatch.setattr(system, "run", systemd.run)
+    monkeypatch.setattr(server, "is_ready", lambda _: bool(systemd.active))
+    monkeypatch.setattr(system, "is_port_taken", lambda _: False)
     service = {
         "name": "front",
         "programs": [[sys.executable]],
@@ -107,18 +114,18 @@ def test_a_front_is_a_service_that_may_take_a_low_port(
     }
     request = {"place": str(place), "stack": "test", "services": [service], "timeout_s": 5}
 
-    assert agent.watch(request) == {"front": "running"}
+    assert services.start(request) == {"front": "running"}
 
     unit = (tmp_path / "rucket-front.service").read_text()
     assert f"ExecStart={shlex.join([sys.executable, '--bind', '0.0.0.0:443'])}\n" in unit
     assert right in unit
     assert ("DynamicUser=yes\n" in unit) == (engine is None)
-    with pytest.raises(agent.Refused, match="has the endpoint of stack test already"):
-        agent.watch({**request, "stack": "other"})
+    with pytest.raises(Refused, match="has the endpoint of stack test already"):
+        services.start({**request, "stack": "other"})
     service["programs"] = [["/opt/rucket/0/bin/rucket-front"]]
-    with pytest.raises(agent.Refused, match="its release has no front"):
-        agent.watch(request)
-    agent.unwatch({**request, "names": ["front"], "delete_data": True})
+    with pytest.raises(Refused, match="its release has no front"):
+        services.start(request)
+    services.remove({**request, "names": ["front"], "delete_data": True})
     assert list(tmp_path.iterdir()) == []
 
 
@@ -133,10 +140,10 @@ def test_the_release_that_a_front_runs_from_is_kept(
         os.utime(programs / str(number), (number, number))
     (programs / "current").symlink_to("5")
     (tmp_path / "rucket-front.service").write_text(f"ExecStart={programs}/1/bin/rucket-front\n")
-    monkeypatch.setattr(agent, "PROGRAMS", programs)
-    monkeypatch.setattr(agent, "UNITS", tmp_path)
+    monkeypatch.setattr(layout, "PROGRAMS", programs)
+    monkeypatch.setattr(layout, "UNITS", tmp_path)
 
-    agent._remove_old_releases()
+    releases.remove_old()
 
     assert {path.name for path in programs.iterdir()} == {"current", "1", "3", "4", "5"}
 

@@ -10,7 +10,16 @@ from typing import Any
 import pytest
 
 from rucket_platform.errors import ResourceRefused
-from rucket_platform.hosts import agent
+from rucket_platform.hosts.agent import (
+    layout,
+    machine,
+    server,
+    start_check,
+    system,
+)
+from rucket_platform.hosts.agent import node as agent_node
+from rucket_platform.hosts.agent.messages import Refused
+from rucket_platform.hosts.node_needs import directories_of
 from rucket_platform.hosts.nodes import HostNodes
 from rucket_platform.hosts.rebooting import reboot
 from rucket_platform.hosts.release import RELEASE
@@ -73,13 +82,13 @@ def test_a_region_is_not_emptied_by_a_change_of_its_nodes(
 HOST = """
 import sys
 from pathlib import Path
-from rucket_platform.hosts import agent
+from rucket_platform.hosts.agent import layout, main, system
 
 place = Path(__file__).parent / sys.argv[1]
-agent.SETTINGS, agent.HIDDEN, agent._LOCK = place, place / "hidden.conf", place / "lock"
-agent._run = lambda *command, may_fail=False: ""
+layout.SETTINGS, layout.HIDDEN, layout.LOCK = place, place / "hidden.conf", place / "lock"
+system.run = lambda *command, may_fail=False: ""
 sys.stdin.buffer.read(int(sys.stdin.buffer.readline()))
-agent.main()
+main.main()
 """
 KNOWN = {"access_key_id": "root", "secret_access_key": "hush", "secret": "0"}
 
@@ -137,20 +146,20 @@ def test_a_region_that_leaves_is_hidden_until_its_nodes_go(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     """Also after a reboot, which empties /run; nothing of it stays behind."""
-    assert agent.HIDDEN == agent.UNITS / "rucket.service.d" / "hidden.conf"
+    assert layout.HIDDEN == layout.UNITS / "rucket.service.d" / "hidden.conf"
     hidden, place = tmp_path / "rucket.service.d" / "hidden.conf", tmp_path / "eu" / "eu-1"
     places = {"SETTINGS": place, "UNIT": tmp_path / "rucket.service", "HIDDEN": hidden}
     for name, path in places.items():
-        monkeypatch.setattr(agent, name, path)
-    monkeypatch.setattr(agent, "_run", lambda *_, **__: "")
-    monkeypatch.setattr(agent, "_is_ready", lambda _: True)
+        monkeypatch.setattr(layout, name, path)
+    monkeypatch.setattr(system, "run", lambda *_, **__: "")
+    monkeypatch.setattr(server, "is_ready", lambda _: True)
     write_settings(tmp_path / "eu", "http://10.0.0.1:9000")
     owner = {"stack": "test", "region": "eu", "node": "eu-1"}
     (place / "node.json").write_text(json.dumps(owner))
 
-    agent.hide({"owner": owner, "timeout_s": 5})
+    agent_node.hide({"owner": owner, "timeout_s": 5})
     assert "BIND=127.0.0.1:9000\n" in hidden.read_text()
-    agent.remove({"owner": owner, "data_dir": str(place / "data"), "delete_data": False})
+    agent_node.remove({"owner": owner, "data_dir": str(place / "data"), "delete_data": False})
 
     assert not hidden.parent.exists()
 
@@ -279,33 +288,35 @@ def test_the_way_back_outlives_releases_that_fail(
     """However many were tried since, and whatever settings came after the one that didn't."""
     programs, unit = tmp_path / "opt", tmp_path / "rucket.service"
     places = {"PROGRAMS": programs, "SETTINGS": tmp_path / "etc", "UNITS": tmp_path, "UNIT": unit}
+    places["COMMAND"] = tmp_path / "bin" / "rucket"
     for name, path in {**places, "HIDDEN": tmp_path / "d" / "hidden.conf"}.items():
-        monkeypatch.setattr(agent, name, path)
-    monkeypatch.setattr(agent, "_account", lambda: pwd.getpwuid(os.getuid()))
-    monkeypatch.setattr(agent, "_require_start", lambda *_: None)
-    monkeypatch.setattr(agent, "_run", lambda *_, **__: "")
+        monkeypatch.setattr(layout, name, path)
+    monkeypatch.setattr(system, "account", lambda: pwd.getpwuid(os.getuid()))
+    monkeypatch.setattr(start_check, "require_start", lambda *_: None)
+    monkeypatch.setattr(system, "run", lambda *_, **__: "")
     monkeypatch.setattr(os, "chown", lambda *_: None)
 
     def wait_ready(*_: object) -> None:
         if "bad" in (programs / "current").readlink().name:
-            raise agent.Refused("it did not start")
+            raise Refused("it did not start")
 
-    monkeypatch.setattr(agent, "_wait_ready", wait_ready)
+    monkeypatch.setattr(server, "restart", wait_ready)
     request = {"data_dir": str(tmp_path / "data"), "ports": [], "owner": {"stack": "test"}}
     texts = {"config": "", "unit": "", "digest": "1", "health": "", "has_tls": False}
+    texts["directories"] = directories_of(request["data_dir"], {}, [request["data_dir"]])
 
     def apply(release: str) -> Any:
-        agent.apply({**request, **texts, "release": release, "timeout_s": 1})
-        return agent.facts(request)["release"]
+        agent_node.apply({**request, **texts, "release": release, "timeout_s": 1})
+        return machine.facts(request)["release"]
 
     for seconds, release in enumerate(("old", "bad-1", "bad-2", "new")):
         (programs / release / "bin").mkdir(parents=True)
         (programs / release / "bin" / "rucket").touch()
         os.utime(programs / release, (seconds, seconds))
         if "bad" in release:
-            with pytest.raises(agent.Refused):
+            with pytest.raises(Refused):
                 apply(release)
-            assert agent.facts(request)["release"] == "old"
+            assert machine.facts(request)["release"] == "old"
         else:
             assert apply(release) == release
     apply("new")

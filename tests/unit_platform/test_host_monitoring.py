@@ -8,7 +8,13 @@ from typing import Any
 import pytest
 
 from rucket_platform.errors import SubstrateError, TopologyError
-from rucket_platform.hosts import agent
+from rucket_platform.hosts.agent import (
+    layout,
+    server,
+    services,
+    system,
+)
+from rucket_platform.hosts.agent.messages import Refused
 from rucket_platform.provider.monitoring import MonitoringKind, Watching
 from rucket_platform.provider.resource_kind import Effect
 from rucket_platform.settings_file.stack_config import read_topology
@@ -58,7 +64,7 @@ def test_a_host_is_told_all_that_prometheus_and_grafana_go_by(
 
     request = json.loads(asked.read_text())
     prometheus, grafana = request["services"]
-    assert (request["operation"], request["stack"]) == ("watch", "test")
+    assert (request["operation"], request["stack"]) == ("start_services", "test")
     assert "10.0.0.1:9001" in prometheus["texts"]["prometheus.yaml"]
     assert "--web.listen-address=127.0.0.1:9090" in prometheus["arguments"]
     assert {"grafana.ini", "dashboards/fleet.json"} <= grafana["texts"].keys()
@@ -108,12 +114,12 @@ def test_services_of_a_host_are_started_once_and_taken_away(
 ) -> None:
     """Grafana where it is installed; a host that watches another stack is left alone."""
     systemd, taken = Systemd(), set[int]()
-    places = {"MONITORING": tmp_path / "etc", "UNITS": tmp_path, "_STATES": tmp_path / "states"}
+    places = {"MONITORING": tmp_path / "etc", "UNITS": tmp_path, "STATES": tmp_path / "states"}
     for name, place in places.items():
-        monkeypatch.setattr(agent, name, place)
-    monkeypatch.setattr(agent, "_run", systemd.run)
-    monkeypatch.setattr(agent, "_is_ready", lambda _: bool(systemd.active))
-    monkeypatch.setattr(agent, "_is_taken", taken.__contains__)
+        monkeypatch.setattr(layout, name, place)
+    monkeypatch.setattr(system, "run", systemd.run)
+    monkeypatch.setattr(server, "is_ready", lambda _: bool(systemd.active))
+    monkeypatch.setattr(system, "is_port_taken", taken.__contains__)
     service = {
         "name": "prometheus",
         "programs": [["no-such-program"], ["sh", "-c"]],
@@ -128,21 +134,21 @@ def test_services_of_a_host_are_started_once_and_taken_away(
     request = {"stack": "test", "services": [service, grafana], "timeout_s": 5}
 
     taken.add(9090)
-    with pytest.raises(agent.Refused, match="disable --now prometheus"):
-        agent.watch(request)
+    with pytest.raises(Refused, match="disable --now prometheus"):
+        services.start(request)
     taken.clear()
-    assert agent.watch(request) == agent.watch(request) == {"prometheus": "running"}
+    assert services.start(request) == services.start(request) == {"prometheus": "running"}
     service["digest"] = "2"
-    assert agent.observe_watch(request) == {"prometheus": "dead"}
-    agent.watch(request)
+    assert services.observe(request) == {"prometheus": "dead"}
+    services.start(request)
 
     assert systemd.started == ["rucket-prometheus"] * 2
     unit = (tmp_path / "rucket-prometheus.service").read_text()
-    assert "sh -c '--flag=a b'\n" in unit
+    assert 'sh -c "--flag=a b"\n' in unit
     assert (tmp_path / "etc/prometheus/below/settings").read_text() == "text"
-    with pytest.raises(agent.Refused, match="watches stack test already"):
-        agent.watch({**request, "stack": "other"})
-    agent.unwatch({"stack": "test", "names": ["prometheus", "grafana"], "delete_data": True})
+    with pytest.raises(Refused, match="watches stack test already"):
+        services.start({**request, "stack": "other"})
+    services.remove({"stack": "test", "names": ["prometheus", "grafana"], "delete_data": True})
     assert systemd.active == set()
     assert list(tmp_path.iterdir()) == []
 
@@ -151,9 +157,9 @@ def test_a_host_without_prometheus_says_how_it_gets_one(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     """Before anything is started there."""
-    monkeypatch.setattr(agent, "MONITORING", tmp_path / "etc")
+    monkeypatch.setattr(layout, "MONITORING", tmp_path / "etc")
     service = {"name": "prometheus", "programs": [["no-such-program"]], "home": None}
 
-    with pytest.raises(agent.Refused, match="apt install prometheus"):
-        agent.watch({"stack": "test", "services": [service], "timeout_s": 5})
+    with pytest.raises(Refused, match="apt install prometheus"):
+        services.start({"stack": "test", "services": [service], "timeout_s": 5})
     assert list(tmp_path.iterdir()) == []

@@ -9,12 +9,21 @@ import sys
 import tarfile
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from rucket_platform.errors import SubstrateError, TopologyError
-from rucket_platform.hosts import agent, python_image
-from rucket_platform.hosts.connection import ask
+from rucket_platform.hosts import python_image
+from rucket_platform.hosts.agent import (
+    containers,
+    layout,
+    messages,
+    releases,
+    start_check,
+    system,
+)
+from rucket_platform.hosts.connection import call
 from rucket_platform.hosts.unit import render_unit
 from rucket_platform.settings_file.stack_config import read_topology
 from tests.unit_platform.test_hosts import EU, HOSTS, declared, ssh
@@ -57,7 +66,7 @@ def test_a_host_with_neither_python_nor_an_engine_is_told_both_remedies(host: Pa
     del host
 
     with pytest.raises(SubstrateError, match=r"neither Python 3\.11.*apt install podman"):
-        ask(EU, "facts", ports=[], data_dir="/")
+        call(EU, messages.FACTS, {"ports": [], "data_dir": "/"})
 
 
 def test_an_engine_is_sent_python_once(
@@ -69,7 +78,7 @@ def test_an_engine_is_sent_python_once(
     monkeypatch.setenv(python_image.IMAGE, str(tmp_path / "python.tar"))
 
     for _ in range(2):
-        assert ask(EU, "connect", addresses=[("127.0.0.1", 1)])["failed"]
+        assert call(EU, messages.CONNECT, {"addresses": [("127.0.0.1", 1)]})["failed"]
 
     assert (host / "loaded").read_text() == "an image"
     assert (host / "calls").read_text().split("\n").count("load ") == 1
@@ -80,9 +89,9 @@ def test_a_declared_runtime_is_used_or_missed(host: Path) -> None:
     install(host, "docker")
 
     with pytest.raises(SubstrateError, match="it has no podman, which its `runtime` names"):
-        ask(replace(EU, runtime="podman"), "facts", ports=[], data_dir="/")
+        call(replace(EU, runtime="podman"), messages.FACTS, {"ports": [], "data_dir": "/"})
     with pytest.raises(SubstrateError, match=r"it has no Python 3\.11 or newer"):
-        ask(replace(EU, runtime="python"), "facts", ports=[], data_dir="/")
+        call(replace(EU, runtime="python"), messages.FACTS, {"ports": [], "data_dir": "/"})
     with pytest.raises(TopologyError, match="'lxc' is not python, podman or docker"):
         read_topology(declared([{**HOSTS[0], "runtime": "lxc"}], "a"))
 
@@ -95,7 +104,7 @@ def test_an_image_that_cannot_be_got_can_be_given(
     monkeypatch.setenv("DOCKER_HOST", "none://")
 
     with pytest.raises(SubstrateError, match=r"docker save -o python\.tar.*RUCKET_PYTHON_IMAGE="):
-        ask(EU, "facts", ports=[], data_dir="/")
+        call(EU, messages.FACTS, {"ports": [], "data_dir": "/"})
 
 
 def test_the_engine_runs_the_service_of_a_container() -> None:
@@ -118,14 +127,15 @@ def test_a_release_is_laid_anew_when_something_else_runs_it(
         program = tarfile.TarInfo("bin/rucket")
         program.size = 4
         file.addfile(program, io.BytesIO(b"pass"))
-    monkeypatch.setattr(agent, "PROGRAMS", tmp_path)
-    monkeypatch.setattr(agent, "_run", lambda *_: "")
+    monkeypatch.setattr(layout, "PROGRAMS", tmp_path)
+    monkeypatch.setattr(system, "run", lambda *_: "")
     first_lines = []
     for engine in (None, "podman", "podman", None):
-        monkeypatch.setattr(agent, "_ENGINE", engine)
+        monkeypatch.setattr(layout, "ENGINE", engine)
         archive.seek(0)
-        agent.install({"release": "1", "compile": False}, archive)
-        assert agent._runs_here(tmp_path / "1")
+        monkeypatch.setattr(sys, "stdin", SimpleNamespace(buffer=archive))
+        releases.install({"release": "1", "compile": False})
+        assert releases.matches_runtime(tmp_path / "1")
         first_lines.append((tmp_path / "1/bin/rucket").read_text().splitlines()[0])
 
     own, container = f"#!{sys.executable} -IB", f"#!{tmp_path}/1/python"
@@ -136,13 +146,14 @@ def test_an_earlier_deployment_may_have_laid_a_release(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     """Else there would be no way back to it once this one writes another program for Python."""
-    monkeypatch.setattr(agent, "_ENGINE", "podman")
-    (tmp_path / "python").write_text(str(agent._python_in_container()))
-    monkeypatch.setattr(agent, "_PYTHON", agent._PYTHON.replace("--rm", "--rm --init"))
+    monkeypatch.setattr(layout, "ENGINE", "podman")
+    containers.write_launcher(tmp_path)
+    launcher = tmp_path / "python"
+    launcher.write_text(launcher.read_text().replace("--rm", "--rm --init"))
 
-    assert agent._runs_here(tmp_path)
-    monkeypatch.setattr(agent, "_ENGINE", "docker")
-    assert not agent._runs_here(tmp_path)
+    assert releases.matches_runtime(tmp_path)
+    monkeypatch.setattr(layout, "ENGINE", "docker")
+    assert not releases.matches_runtime(tmp_path)
 
 
 def test_new_settings_are_tried_with_the_files_that_the_server_has(
@@ -154,10 +165,12 @@ def test_new_settings_are_tried_with_the_files_that_the_server_has(
     program.write_text(f'#!/bin/sh\necho "$RUCKET_ENGINE_OPTIONS" > {tmp_path}/options\n')
     program.chmod(0o755)
     edited = '[Service]\nEnvironment="RUCKET_ENGINE_OPTIONS=--name=rucket --volume=/keys:/keys"\n'
-    monkeypatch.setattr(agent, "PROGRAMS", tmp_path)
-    monkeypatch.setattr(agent, "_ENGINE", "podman")
-    monkeypatch.setattr(agent, "_run", lambda *_, **__: render_unit("/", "podman") + edited)
+    monkeypatch.setattr(layout, "PROGRAMS", tmp_path)
+    monkeypatch.setattr(layout, "ENGINE", "podman")
+    monkeypatch.setattr(system, "run", lambda *_, **__: render_unit("/", "podman") + edited)
 
-    agent._require_start("1", tmp_path / "next.toml", pwd.getpwuid(os.getuid()))
+    monkeypatch.setattr(layout, "SETTINGS", tmp_path)
+    request = {"release": "1", "directories": [{"path": "/"}], "has_low_ports": False}
+    start_check.require_start(request, tmp_path / "next.toml", pwd.getpwuid(os.getuid()))
 
     assert (tmp_path / "options").read_text() == "--volume=/keys:/keys\n"

@@ -11,8 +11,9 @@ import pytest
 from rucket.config.cluster import ClusterSettings
 from rucket.config.geo import GeoSettings
 from rucket_platform.errors import HostUnreachable, TopologyError
+from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.checks import HostFacts, HostNeeds, find_problems
-from rucket_platform.hosts.connection import ask
+from rucket_platform.hosts.connection import call
 from rucket_platform.hosts.unit import render_unit
 from rucket_platform.settings_file.stack_config import read_topology
 from rucket_platform.topology import Host
@@ -132,6 +133,8 @@ def facts(host: Host, **changes: Any) -> HostFacts:
         "release": None,
         "owner": None,
         "taken_ports": [],
+        "disk_problems": [],
+        "disk_warnings": [],
     }
     return HostFacts(host, {**fit, **changes}, NOW_S, NOW_S)
 
@@ -208,7 +211,7 @@ def test_a_host_is_asked_by_standard_input_alone(
     arguments = tmp_path / "arguments"
     ssh(monkeypatch, tmp_path, f'echo "$@" > {arguments}; echo Welcome; eval "${{@: -1}}"')
 
-    answer = ask(EU, "connect", addresses=[("127.0.0.1", 1)], secret="hush")
+    answer = call(EU, messages.CONNECT, {"addresses": [("127.0.0.1", 1)], "secret": "hush"})
 
     assert list(answer["failed"]) == ["0"]
     assert "10.0.0.1" in arguments.read_text()
@@ -231,7 +234,7 @@ def test_who_cannot_get_in_is_told_what_to_do(
     ssh(monkeypatch, tmp_path, f"echo {shlex.quote(said)} >&2; exit 255")
 
     with pytest.raises(HostUnreachable) as caught:
-        ask(EU, "facts", ports=[], data_dir="/")
+        call(EU, messages.FACTS, {"ports": [], "data_dir": "/"})
 
     assert str(caught.value).startswith("host eu-a (10.0.0.1): ")
     assert told in str(caught.value)

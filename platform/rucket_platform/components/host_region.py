@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import posixpath
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -26,9 +25,9 @@ from rucket_platform.provider.resources import (
     HostSecretsArgs,
 )
 from rucket_platform.settings_file.cluster_section import CLUSTER
+from rucket_platform.settings_file.device_section import device_settings
 from rucket_platform.settings_file.geo_section import GEO
 from rucket_platform.settings_file.host_addresses import (
-    DATA_DIRECTORY,
     metrics_on_host,
     peers_on_hosts,
     ports_of,
@@ -120,7 +119,7 @@ class HostRegion(Region):
         sections: dict[str, Any] = self._sections(node)
         metrics = hosts.with_addresses([node], lambda known: metrics_on_host(known.host_of(node)))
         sections["metrics"] = merged_tables(metrics, sections.get("metrics", {}))
-        sections["storage"] = _storage(sections.get("storage", {}), hosts)
+        sections["storage"] = _storage(sections.get("storage", {}), hosts) | device_settings(node)
         if args.region.has_members:
             auth = sections.get("auth", {})
             sections["auth"] = secrets.sealing_key.apply(
@@ -144,6 +143,7 @@ class HostRegion(Region):
                 sections=sections,
                 data=args.data.value,
                 start_timeout_s=args.start_timeout_s,
+                root_disk_paths=_root_disk_paths(node) or None,
                 **self._certificate(node),
             ),
             self._after_check(),
@@ -172,6 +172,7 @@ def create_check(hosts: HostsArgs, opts: pulumi.ResourceOptions) -> HostCheck:
         {
             **described,
             "data_dir": _data_directory(node),
+            **_further_directories(region, node),
             "ports": ports_of(node, hosts.topology),
             "reaches": hosts.with_addresses(all_nodes, partial(_reaches, node)),
         }
@@ -231,4 +232,19 @@ def _given(args: HostSecretsArgs, credentials: topology.Credentials) -> HostSecr
 
 
 def _data_directory(node: topology.Node) -> str:
-    return posixpath.join(DATA_DIRECTORY, node.devices[0].path)
+    return node.devices[0].path_on_host
+
+
+def _root_disk_paths(node: topology.Node) -> list[str]:
+    return [device.path_on_host for device in node.devices if device.allow_root_disk]
+
+
+def _further_directories(region: topology.Region, node: topology.Node) -> dict[str, Any]:
+    """Return what the host check needs to check all disks, without any secret setting."""
+    target = region.settings_of(node).get("backup", {}).get("target")
+    sections = {"storage": device_settings(node), "backup": {"target": target} if target else {}}
+    described = {
+        "sections": {name: values for name, values in sections.items() if values},
+        "root_disk_paths": _root_disk_paths(node),
+    }
+    return {key: value for key, value in described.items() if value}

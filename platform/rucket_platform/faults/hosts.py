@@ -10,7 +10,8 @@ from enum import StrEnum
 from typing import TYPE_CHECKING
 
 from rucket_platform.errors import FaultError, HostUnreachable, SubstrateError, WaitTimeout
-from rucket_platform.hosts.connection import ask
+from rucket_platform.faults.host_agent import CLEAR_FAULT, INJECT_FAULT, ClearRequest, InjectRequest
+from rucket_platform.hosts.connection import call
 from rucket_platform.hosts.nodes import HostNodes
 from rucket_platform.substrates.substrate import NodeStatus
 from rucket_platform.wait import wait_until
@@ -24,7 +25,7 @@ _BACK_TIMEOUT_S = 600.0
 
 
 class HostFault(StrEnum):
-    """What can be done to a host; `hosts/agent.py` knows how."""
+    """What can be done to a host; `host_agent.py` does it."""
 
     KILL = "kill -9"
     FREEZE = "node frozen"
@@ -57,19 +58,17 @@ class BreakableHost:
         Raises:
             FaultError: It can't be reached, or can't be broken so.
         """
+        request: InjectRequest = {
+            "fault": fault.name,
+            "owner": self.plan.owner(),
+            "data_dir": self.plan.node.settings.data_dir,
+            "ports": list(self.ports),
+            "lasts_s": LASTS_S_MAX,
+        }
         try:
-            answer = ask(
-                self.plan.host,
-                "harm",
-                fault=fault.name,
-                owner=self.plan.owner(),
-                data_dir=self.plan.node.settings.data_dir,
-                ports=list(self.ports),
-                lasts_s=LASTS_S_MAX,
-            )
+            return call(self.plan.host, INJECT_FAULT, request)["boot_id"]
         except SubstrateError as error:
             raise FaultError(str(error)) from error
-        return str(answer["boot_id"])
 
     def mend(self, fault: HostFault, boot_id: str) -> None:
         """Take back what lasts; return when the node is ready again.
@@ -83,7 +82,11 @@ class BreakableHost:
 
         def is_mended() -> bool:
             try:
-                found = ask(self.plan.host, "mend", data_dir=self.plan.node.settings.data_dir)
+                found = call(
+                    self.plan.host,
+                    CLEAR_FAULT,
+                    ClearRequest(data_dir=self.plan.node.settings.data_dir),
+                )
             except HostUnreachable:
                 return False  # it may be on its way back
             return fault is not HostFault.REBOOT or found["boot_id"] != boot_id

@@ -1,7 +1,6 @@
-"""Nodes on other machines, by SSH.
+"""Deployment to other machines through SSH.
 
 ```
-Hosts ──> connection: OpenSSH ──> agent, a program that comes by standard input
-  └── checks: what every host has to have
+nodes, front, monitoring, checks ──> connection (OpenSSH) ──> agent/, sent on standard input
 ```
 """

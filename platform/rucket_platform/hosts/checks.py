@@ -10,11 +10,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass
 from statistics import median
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from rucket_platform.errors import HostKeyUnknown, HostUnreachable, SubstrateError
-from rucket_platform.hosts.agent import describe_owner
-from rucket_platform.hosts.connection import ask, listening
+from rucket_platform.hosts.agent import messages
+from rucket_platform.hosts.agent.ownership import describe_owner
+from rucket_platform.hosts.connection import call, listening
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -42,6 +43,7 @@ class HostNeeds:
         data_dir: Where its data lies.
         ports: Where it listens.
         reaches: Host and port of all that it talks to.
+        directories: Everything that it writes to.
     """
 
     host: Host
@@ -49,14 +51,15 @@ class HostNeeds:
     data_dir: str
     ports: tuple[int, ...]
     reaches: tuple[tuple[str, int], ...]
+    directories: tuple[messages.Directory, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class HostFacts:
-    """What `agent.facts` says, and when it was asked, by the clock of this machine."""
+    """A host's facts, and this machine's time of the request and of the response."""
 
     host: Host
-    facts: dict[str, Any]
+    facts: messages.Facts
     asked_s: float
     answered_s: float
 
@@ -102,6 +105,15 @@ def find_problems(
     return [*problems, *_same_machines(found), *_deviating_clocks(found)]
 
 
+def find_warnings(found: Sequence[HostFacts]) -> list[str]:
+    """List what does not stop a deployment but may be a mistake."""
+    return [
+        f"host {one.host.name} ({one.host.address}): {warning}"
+        for one in found
+        for warning in one.facts["disk_warnings"]
+    ]
+
+
 def find_blocked_ports(needs: Sequence[HostNeeds]) -> list[str]:
     """Have each host try to reach all that its node will talk to; name both ends of what fails."""
     names = {
@@ -114,7 +126,7 @@ def find_blocked_ports(needs: Sequence[HostNeeds]) -> list[str]:
             lambda one: stack.enter_context(listening(one.host, list(one.ports))), needs
         )
         refused = [str(one) for one in waiting if isinstance(one, SubstrateError)]
-        answers = on_all(lambda one: ask(one.host, "connect", addresses=one.reaches), needs)
+        answers = on_all(_connect, needs)
     blocked = []
     for one, answer in zip(needs, answers, strict=True):
         if isinstance(answer, SubstrateError):
@@ -146,11 +158,19 @@ def on_all(
 
 def _facts(one: HostNeeds) -> HostFacts:
     asked_s = time.time()
-    facts = ask(one.host, "facts", ports=one.ports, data_dir=one.data_dir)
-    return HostFacts(one.host, facts, asked_s, time.time())
+    request: messages.FactsRequest = {
+        "ports": list(one.ports),
+        "data_dir": one.data_dir,
+        "directories": list(one.directories),
+    }
+    return HostFacts(one.host, call(one.host, messages.FACTS, request), asked_s, time.time())
 
 
-def _problems(facts: dict[str, Any], needs: HostNeeds, release: str) -> Iterator[str]:
+def _connect(one: HostNeeds) -> messages.ConnectResponse:
+    return call(one.host, messages.CONNECT, messages.ConnectRequest(addresses=list(one.reaches)))
+
+
+def _problems(facts: messages.Facts, needs: HostNeeds, release: str) -> Iterator[str]:
     libc, _, libc_version = facts["libc"].partition(" ")
     if facts["machine"] not in _MACHINES:
         yield f"its processor is {facts['machine']}; supported are {' and '.join(_MACHINES)}"
@@ -167,6 +187,7 @@ def _problems(facts: dict[str, Any], needs: HostNeeds, release: str) -> Iterator
     if facts["taken_ports"]:
         ports = ", ".join(map(str, facts["taken_ports"]))
         yield f"port {ports} is in use by another program; end it, or give the node another port"
+    yield from facts["disk_problems"]
     programs_bytes, data_bytes = facts["free_bytes"].values()
     if release not in facts["releases"] and programs_bytes < _PROGRAMS_BYTES_MIN:
         yield _lack_of_room("/opt/rucket", programs_bytes, _PROGRAMS_BYTES_MIN)

@@ -1,8 +1,8 @@
-"""Has `agent.py` do something on a host, by the system's OpenSSH.
+"""Sends requests to the agent on a host through the system's OpenSSH.
 
-So everything works that works in a terminal: `~/.ssh/config`, agents, jump hosts, hardware keys,
-known hosts. `RUCKET_SSH` names another command, such as `ssh -F FILE`. One connection to each host
-is kept for a minute, so that what follows needs no new one.
+Everything that works in a terminal therefore works here: `~/.ssh/config`, SSH agents, jump hosts,
+hardware keys and known hosts. `RUCKET_SSH` names another command, such as `ssh -F FILE`. The
+connection to each host stays open for a minute and is reused.
 """
 
 from __future__ import annotations
@@ -10,24 +10,31 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import random
+import select
 import shlex
 import shutil
 import subprocess
 import tempfile
-from contextlib import contextmanager, suppress
+import threading
+import time
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, BinaryIO
+from typing import IO, TYPE_CHECKING, Any, cast
 
 from rucket_platform.errors import HostKeyUnknown, HostUnreachable, SubstrateError
-from rucket_platform.hosts.agent import PYTHON_IMAGE
+from rucket_platform.hosts import bundle
+from rucket_platform.hosts.agent import messages
+from rucket_platform.hosts.agent.layout import PYTHON_IMAGE
+from rucket_platform.hosts.agent.machine import LISTENING
 from rucket_platform.hosts.python_image import image_archive
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from rucket_platform.hosts.agent.messages import Operation, Request, Response
     from rucket_platform.topology import Host
 
-_AGENT = Path(__file__).with_name("agent.py")
 _PORT = 22
 _CONNECTION_FAILED = 255
 _KEY_ALIAS = "rucket-host"
@@ -38,12 +45,23 @@ _OPTIONS = (
     *("ServerAliveInterval=5", "ServerAliveCountMax=3", "LogLevel=ERROR"),
     *("ControlMaster=auto", "ControlPersist=60"),
 )
-# What comes by standard input is the program: its length, and itself.
+# By default, sshd drops connections while ten others are still logging in (MaxStartups). All
+# connections may pass through one jump host.
+_LOGINS = threading.BoundedSemaphore(6)
+_LOGIN_WAIT_S = 30.0
+_RETRY_DELAYS_S = (0.5, 1.0, 2.0, 4.0)
+_DROPPED_LOGINS = (
+    *("kex_exchange_identification", "ssh_exchange_identification", "Exceeded MaxStartups"),
+    *("Connection closed by", "Connection reset by", "Session open refused by peer"),
+)
+# Standard input carries the length of the program and then the program.
 _START = (
     "import sys; f=sys.stdin.buffer; exec(compile(f.read(int(f.readline())), 'rucket', 'exec'))"
 )
 # Python has to be where the server's user finds it, too: not in somebody's home.
+# The first output, an empty line, reports that the login has succeeded.
 _FIND_RUNTIME = """
+echo
 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 fits="import sys; sys.exit(sys.version_info < (3, 11))"
 [ "$(id -u)" = 0 ] && sudo= || sudo="sudo -n"
@@ -76,46 +94,56 @@ $sudo $engine tag "$image" {PYTHON_IMAGE}
 """
 
 
-def ask(host: Host, operation: str, content: Path | None = None, **request: Any) -> dict[str, Any]:
-    """Have the host's agent do `operation`; return its answer.
+def call(
+    host: Host,
+    operation: Operation[Request, Response],
+    request: Request,
+    content: Path | None = None,
+) -> Response:
+    """Run an operation of the agent on a host.
 
     Args:
-        host: Which one.
-        operation: A function of `agent.py`.
-        content: A file that is sent behind the request.
-        request: What the function wants to know.
+        host: Where it runs.
+        operation: One of `agent/messages.py`.
+        request: Its arguments.
+        content: A file to send after the request.
 
     Raises:
-        HostUnreachable: It doesn't answer, or lets nobody in.
-        HostKeyUnknown: Its key isn't known, or is another one.
-        SubstrateError: It can't do it; the text says why, and begins with the host's name.
+        HostUnreachable: The host does not respond, or refuses the login.
+        HostKeyUnknown: The host's key is unknown or has changed.
+        SubstrateError: The operation failed. The message names the host and gives the reason.
     """
-    code, out, said = _asked(host, operation, content, request)
+    payload = _encode(operation, request)
+    code, out, errors = _exchange(host, _ASK, payload, content)
     if code == _NO_IMAGE:
         _bring_python(host, machine=out.decode().split()[-1])
-        code, out, said = _asked(host, operation, content, request)
-    return _answer(host, code, out, said)
+        code, out, errors = _exchange(host, _ASK, payload, content)
+    return cast("Response", _answer(host, code, out, errors))
 
 
 @contextmanager
 def listening(host: Host, ports: list[int]) -> Iterator[None]:
-    """Have the host listen at `ports` for as long as the block takes.
+    """Listen on `ports` of the host for the duration of the block.
 
     Raises:
-        HostUnreachable: As `ask`.
-        SubstrateError: As `ask`.
+        HostUnreachable: As for `call`.
+        SubstrateError: As for `call`.
     """
-    with _started(host) as (process, said):
-        assert process.stdin is not None
+    request: messages.ListenRequest = {"ports": ports}
+    with _session(host, _ASK, _encode(messages.LISTEN, request), is_complete=False) as session:
+        process, errors = session
         assert process.stdout is not None
-        _send(process.stdin, "listen", {"ports": ports})
-        if not process.stdout.readline():
-            out, _ = process.communicate()
-            _answer(host, process.returncode, out, said.lines())
+        out = b""
+        for line in process.stdout:
+            if line.strip() == LISTENING.encode():
+                break
+            out += line
+        else:
+            _answer(host, process.wait(), out, errors.lines())
         try:
             yield
         finally:
-            process.communicate()
+            _finish(process)
 
 
 def command(host: Host) -> list[str]:
@@ -128,39 +156,91 @@ def command(host: Host) -> list[str]:
     return [*words, host.address if host.user is None else f"{host.user}@{host.address}"]
 
 
-def _asked(
-    host: Host, operation: str, content: Path | None, request: dict[str, Any]
+def _encode(operation: Operation[Request, Response], request: Request) -> bytes:
+    program = bundle.program(operation.program)
+    line = json.dumps({"operation": operation.name, **cast("dict[str, Any]", request)})
+    return f"{len(program)}\n".encode() + program + line.encode() + b"\n"
+
+
+def _exchange(
+    host: Host, script: str, payload: bytes, content: Path | None
 ) -> tuple[int, bytes, list[str]]:
-    """The exit code, and what was said to standard output and error."""
-    with _started(host) as (process, said):
+    """Return the exit code, the standard output and the error lines of a remote script."""
+    with _session(host, script, payload, is_complete=content is None) as (process, errors):
         assert process.stdin is not None
-        # Where that breaks off, the answer, or its exit code, says why.
-        with suppress(BrokenPipeError):
-            _send(process.stdin, operation, request)
-            if content is not None:
-                with content.open("rb") as file:
-                    shutil.copyfileobj(file, process.stdin)
-        out, _ = process.communicate()
-        return process.returncode, out, said.lines()
+        if content is not None:
+            # If the pipe breaks, the response or the exit code gives the reason.
+            with suppress(BrokenPipeError), content.open("rb") as file:
+                shutil.copyfileobj(file, process.stdin)
+        out = _finish(process)
+        return process.returncode, out, errors.lines()
+
+
+def _finish(process: subprocess.Popen[bytes]) -> bytes:
+    assert process.stdin is not None
+    assert process.stdout is not None
+    with suppress(BrokenPipeError):
+        process.stdin.close()
+    out = process.stdout.read()
+    process.wait()
+    return out
 
 
 def _bring_python(host: Host, machine: str) -> None:
-    """Have the engine of a host without Python load an image that has it."""
+    """Load an image that contains Python into the host's container engine."""
     archive = image_archive(machine)
-    with _started(host, _LOAD) as (process, said):
-        assert process.stdin is not None
-        with suppress(BrokenPipeError), archive.open("rb") as file:
-            shutil.copyfileobj(file, process.stdin)
-        process.communicate()
-        if process.returncode != 0:
-            reason = " / ".join(said.lines()[-5:])
-            if process.returncode == _WRONG_IMAGE:
-                reason = f"the image has no Python 3.11 or newer for {machine}: {reason}"
-            raise SubstrateError(f"{_title(host)}: can't load {archive} there; {reason}")
+    code, _, errors = _exchange(host, _LOAD, b"", archive)
+    if code != 0:
+        reason = " / ".join(errors[-5:])
+        if code == _WRONG_IMAGE:
+            reason = f"the image has no Python 3.11 or newer for {machine}: {reason}"
+        raise SubstrateError(f"{_title(host)}: can't load {archive} there; {reason}")
 
 
 @contextmanager
-def _started(host: Host, script: str = _ASK) -> Iterator[tuple[subprocess.Popen[bytes], _Said]]:
+def _session(
+    host: Host, script: str, payload: bytes, *, is_complete: bool
+) -> Iterator[tuple[subprocess.Popen[bytes], _ErrorOutput]]:
+    """Log in, start `script` and send `payload`. Close standard input if `is_complete`.
+
+    Only a login that was dropped before the script started is repeated, so no request runs twice.
+    """
+    for delay_s in (*_RETRY_DELAYS_S, None):
+        with ExitStack() as cleanup:
+            with _LOGINS:
+                process, errors = cleanup.enter_context(_started(host, script))
+                has_failed = _log_in(process, payload, is_complete=is_complete)
+            if delay_s is None or not has_failed or not _was_dropped(process, errors):
+                yield process, errors
+                return
+        time.sleep(delay_s * random.uniform(0.5, 1.5))
+
+
+def _log_in(process: subprocess.Popen[bytes], payload: bytes, *, is_complete: bool) -> bool:
+    """Send `payload` and wait for the first output. Return whether SSH ended without any."""
+    assert process.stdin is not None
+    assert process.stdout is not None
+    with suppress(BrokenPipeError):
+        process.stdin.write(payload)
+        process.stdin.flush()
+        if is_complete:
+            process.stdin.close()
+    output = select.poll()
+    output.register(process.stdout, select.POLLIN)
+    return any(not event & select.POLLIN for _, event in output.poll(_LOGIN_WAIT_S * 1000))
+
+
+def _was_dropped(process: subprocess.Popen[bytes], errors: _ErrorOutput) -> bool:
+    if process.wait() != _CONNECTION_FAILED:
+        return False
+    text = "\n".join(errors.lines())
+    # A jump host that cannot reach the host closes the connection too, but reports the reason.
+    is_final = any(sign in text for sign in ("open failed", "Permission denied", *_KEY_PROBLEMS))
+    return not is_final and any(sign in text for sign in _DROPPED_LOGINS)
+
+
+@contextmanager
+def _started(host: Host, script: str) -> Iterator[tuple[subprocess.Popen[bytes], _ErrorOutput]]:
     words = command(host)
     options = [
         part
@@ -181,11 +261,15 @@ def _started(host: Host, script: str = _ASK) -> Iterator[tuple[subprocess.Popen[
                 f"can't run {words[0]}: {error}; install OpenSSH's client"
             ) from error
         try:
-            yield process, _Said(errors)
+            yield process, _ErrorOutput(errors)
         finally:
             if process.poll() is None:
                 process.kill()
             process.wait()
+            for pipe in (process.stdin, process.stdout):
+                assert pipe is not None
+                with suppress(BrokenPipeError):
+                    pipe.close()
 
 
 def _remote_command(host: Host, script: str) -> str:
@@ -196,22 +280,15 @@ def _remote_command(host: Host, script: str) -> str:
     return f"sh -c {shlex.quote(found + script)} {shlex.quote(_START)}"
 
 
-class _Said:
+class _ErrorOutput:
     """What OpenSSH and the host wrote to standard error."""
 
-    def __init__(self, file: BinaryIO) -> None:
+    def __init__(self, file: IO[bytes]) -> None:
         self._file = file
 
     def lines(self) -> list[str]:
         self._file.seek(0)
         return [line.strip() for line in self._file.read().decode("utf-8", "replace").splitlines()]
-
-
-def _send(stdin: Any, operation: str, request: dict[str, Any]) -> None:
-    program = _AGENT.read_bytes()
-    stdin.write(f"{len(program)}\n".encode() + program)
-    stdin.write(json.dumps({"operation": operation, **request}).encode() + b"\n")
-    stdin.flush()
 
 
 def _title(host: Host) -> str:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import hashlib
-import json
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from rucket_platform.errors import HostUnreachable
-from rucket_platform.hosts.agent import FRONT, PROGRAMS, health_url
-from rucket_platform.hosts.connection import ask
+from rucket_platform.hosts.agent import messages
+from rucket_platform.hosts.agent.layout import FRONT, PROGRAMS
+from rucket_platform.hosts.agent.server import health_url
+from rucket_platform.hosts.connection import call
+from rucket_platform.hosts.service_digest import with_digest
 from rucket_platform.settings_file.server_config import join_address
 from rucket_platform.substrates.substrate import NodeStatus
 
@@ -28,21 +29,24 @@ class HostFronts:
             SubstrateError: The host can't be reached, or the front wasn't ready in time.
         """
         assert plan.host is not None
-        found = ask(
-            plan.host,
-            "watch",
-            place=str(FRONT),
-            stack=plan.stack,
-            services=[_service(plan)],
-            timeout_s=plan.start_timeout_s,
-        )
+        request: messages.StartServicesRequest = {
+            "place": str(FRONT),
+            "stack": plan.stack,
+            "services": [_service(plan)],
+            "timeout_s": plan.start_timeout_s,
+        }
+        found = call(plan.host, messages.START_SERVICES, request)
         return NodeStatus(found[_NAME]), None
 
     def observe(self, plan: FrontPlan) -> tuple[NodeStatus, int | None]:
         """Tell whether it runs as planned."""
         assert plan.host is not None
+        request: messages.ObserveServicesRequest = {
+            "place": str(FRONT),
+            "services": [_service(plan)],
+        }
         try:
-            found = ask(plan.host, "observe_watch", place=str(FRONT), services=[_service(plan)])
+            found = call(plan.host, messages.OBSERVE_SERVICES, request)
         except HostUnreachable:
             return NodeStatus.UNREACHABLE, None
         return NodeStatus(found.get(_NAME, NodeStatus.DEAD)), None
@@ -50,19 +54,18 @@ class HostFronts:
     def remove(self, plan: FrontPlan) -> None:
         """Stop it."""
         assert plan.host is not None
-        ask(
-            plan.host,
-            "unwatch",
-            place=str(FRONT),
-            stack=plan.stack,
-            names=[_NAME],
-            delete_data=True,
-        )
+        request: messages.RemoveServicesRequest = {
+            "place": str(FRONT),
+            "stack": plan.stack,
+            "names": [_NAME],
+            "delete_data": True,
+        }
+        call(plan.host, messages.REMOVE_SERVICES, request)
 
 
-def _service(plan: FrontPlan) -> dict[str, Any]:
+def _service(plan: FrontPlan) -> messages.Service:
     has_tls = any("=https://" in region for region in plan.regions)
-    service: dict[str, Any] = {
+    service: messages.Service = {
         "name": _NAME,
         "programs": [[str(PROGRAMS / str(plan.release) / "bin" / "rucket-front")]],
         "home": None,
@@ -71,6 +74,6 @@ def _service(plan: FrontPlan) -> dict[str, Any]:
         "port": plan.port,
         # It passes this on to a node, so that it is ready when one is.
         "health": health_url(join_address(plan.bind, plan.port), has_tls=has_tls),
+        "digest": "",
     }
-    text = json.dumps(service, sort_keys=True)
-    return {**service, "digest": hashlib.sha256(text.encode()).hexdigest()}
+    return with_digest(service)

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-import hashlib
-import json
 import shlex
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from rucket_platform.errors import HostUnreachable
-from rucket_platform.hosts.agent import MONITORING
-from rucket_platform.hosts.connection import ask, command
+from rucket_platform.hosts.agent import messages
+from rucket_platform.hosts.agent.layout import MONITORING
+from rucket_platform.hosts.connection import call, command
+from rucket_platform.hosts.service_digest import with_digest
 from rucket_platform.substrates.monitoring_files import (
     DASHBOARDS,
     MONITORING_ADDRESS,
@@ -40,17 +40,23 @@ class HostMonitoring:
             SubstrateError: The host can't be reached, has no Prometheus, or one wasn't ready.
         """
         assert plan.host is not None
-        timeout_s = plan.start_timeout_s
-        found = ask(
-            plan.host, "watch", stack=plan.stack, services=_services(plan), timeout_s=timeout_s
-        )
+        request: messages.StartServicesRequest = {
+            "stack": plan.stack,
+            "services": _services(plan),
+            "timeout_s": plan.start_timeout_s,
+        }
+        found = call(plan.host, messages.START_SERVICES, request)
         return _view(plan, found)
 
     def observe(self, plan: MonitoringPlan) -> MonitoringView:
         """Look at both; the worse of them says how they are."""
         assert plan.host is not None
         try:
-            found = ask(plan.host, "observe_watch", services=_services(plan))
+            found = call(
+                plan.host,
+                messages.OBSERVE_SERVICES,
+                messages.ObserveServicesRequest(services=_services(plan)),
+            )
         except HostUnreachable:
             return _view(plan, {"prometheus": NodeStatus.UNREACHABLE})
         return _view(plan, found)
@@ -59,10 +65,15 @@ class HostMonitoring:
         """Stop both; what Prometheus has recorded stays unless told otherwise."""
         assert plan.host is not None
         names = [service["name"] for service in _services(plan)]
-        ask(plan.host, "unwatch", stack=plan.stack, names=names, delete_data=plan.deletes_data)
+        request: messages.RemoveServicesRequest = {
+            "stack": plan.stack,
+            "names": names,
+            "delete_data": plan.deletes_data,
+        }
+        call(plan.host, messages.REMOVE_SERVICES, request)
 
 
-def _services(plan: MonitoringPlan) -> list[dict[str, Any]]:
+def _services(plan: MonitoringPlan) -> list[messages.Service]:
     first, second = MONITORING / "prometheus", MONITORING / "grafana"
     shown = {
         f"dashboards/{path.name}": path.read_text(encoding="utf-8")
@@ -87,9 +98,8 @@ def _service(
     programs: list[list[str]],
     home: str | None,
     more_texts: Mapping[str, str] | None = None,
-) -> dict[str, Any]:
-    """As `agent.watch` takes it."""
-    service = {
+) -> messages.Service:
+    service: messages.Service = {
         "name": program.name,
         "programs": programs,
         "home": home,
@@ -97,9 +107,9 @@ def _service(
         "texts": {**program.texts, **(more_texts or {})},
         "port": program.port,
         "health": program.health,
+        "digest": "",
     }
-    text = json.dumps(service, sort_keys=True)
-    return {**service, "digest": hashlib.sha256(text.encode()).hexdigest()}
+    return with_digest(service)
 
 
 def _view(plan: MonitoringPlan, found: Mapping[str, str]) -> MonitoringView:

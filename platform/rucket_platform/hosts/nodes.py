@@ -6,12 +6,13 @@ import hashlib
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
-from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from rucket_platform.errors import HostUnreachable, SubstrateError, WaitTimeout
-from rucket_platform.hosts.agent import health_url
-from rucket_platform.hosts.connection import ask
+from rucket_platform.hosts.agent import messages
+from rucket_platform.hosts.agent.server import health_url
+from rucket_platform.hosts.connection import call
+from rucket_platform.hosts.node_needs import directories_of, has_low_ports
 from rucket_platform.hosts.restart_turns import RestartTurns
 from rucket_platform.hosts.unit import render_unit
 from rucket_platform.settings_file.cluster_section import member_addresses
@@ -41,12 +42,14 @@ class HostPlan:
         node: What it shall be; its directory is that of its settings on the host.
         release: What it runs.
         hosts: Those of all nodes of its region, by their names, its own among them.
+        root_disk_paths: The devices that the stack file allows on the root disk.
     """
 
     stack: str
     node: NodePlan
     release: str
     hosts: Mapping[str, Host]
+    root_disk_paths: tuple[str, ...] = ()
 
     @property
     def host(self) -> Host:
@@ -60,10 +63,28 @@ class HostPlan:
         return health_url(join_address(settings.bind, settings.port), has_tls=has_tls)
 
     @property
+    def directories(self) -> list[messages.Directory]:
+        """The directories that the node writes to, beginning with its data directory."""
+        settings = self.node.settings
+        return directories_of(settings.data_dir, settings.sections, self.root_disk_paths)
+
+    @property
+    def devices(self) -> list[str]:
+        """The paths of its further disks."""
+        return [one["path"] for one in self.directories if one["role"] == "blobs"]
+
+    def unit(self, engine: str | None = None) -> str:
+        """Its systemd unit, for a host on which `engine` provides Python."""
+        settings = self.node.settings
+        return render_unit(
+            settings.data_dir, engine, settings.sections, has_low_ports=has_low_ports(settings)
+        )
+
+    @property
     def digest(self) -> str:
         """Of all that it runs with."""
         # How its host runs it is told by the unit there.
-        texts = (render(self.node.settings), render_unit(self.node.settings.data_dir), self.release)
+        texts = (render(self.node.settings), self.unit(), self.release)
         return hashlib.sha256("\0".join(texts).encode()).hexdigest()
 
     def owner(self, node: str | None = None) -> dict[str, str]:
@@ -116,11 +137,8 @@ class HostNodes:
 
     def observe(self, plan: HostPlan, *, with_size: bool = False) -> HostObservation:
         """Look at the node without touching it; with `with_size`, at all of its files."""
-        data_dir = plan.node.settings.data_dir
         try:
-            found = ask(
-                plan.host, "observe", health=plan.health, data_dir=data_dir, with_size=with_size
-            )
+            found = _observe(plan, with_size=with_size)
         except HostUnreachable:
             seen = Observation(NodeStatus.UNREACHABLE, ConfigStatus.AS_DECLARED, None)
             return HostObservation(seen)
@@ -133,28 +151,33 @@ class HostNodes:
         Raises:
             SubstrateError: Its host can't be reached.
         """
-        data_dir = plan.node.settings.data_dir
-        ask(plan.host, "remove", owner=plan.owner(), data_dir=data_dir, delete_data=delete_data)
+        request: messages.RemoveRequest = {
+            "owner": plan.owner(),
+            "data_dir": plan.node.settings.data_dir,
+            "devices": plan.devices,
+            "delete_data": delete_data,
+        }
+        call(plan.host, messages.REMOVE, request)
 
     def _restart(self, plan: HostPlan, neighbours: _HostNeighbours) -> None:
         settings = plan.node.settings
-        found = ask(plan.host, "observe", health=plan.health, data_dir=settings.data_dir)
+        found = _observe(plan)
         if found["pid"] and found["release"] != plan.release:
             neighbours.require_health()
+        request: messages.ApplyRequest = {
+            "owner": plan.owner(),
+            "release": plan.release,
+            "config": render(settings),
+            "unit": plan.unit(found["engine"]),
+            "digest": plan.digest,
+            "directories": plan.directories,
+            "has_low_ports": has_low_ports(settings),
+            "has_tls": plan.node.certificate is not None,
+            "health": plan.health,
+            "timeout_s": plan.node.start_timeout_s,
+        }
         try:
-            ask(
-                plan.host,
-                "apply",
-                config=render(settings),
-                unit=render_unit(settings.data_dir, found["engine"]),
-                digest=plan.digest,
-                release=plan.release,
-                owner=plan.owner(),
-                data_dir=settings.data_dir,
-                health=plan.health,
-                has_tls=plan.node.certificate is not None,
-                timeout_s=plan.node.start_timeout_s,
-            )
+            call(plan.host, messages.APPLY, request)
         except SubstrateError:
             neighbours.stop_turns()
             raise
@@ -228,50 +251,61 @@ class _HostNeighbours:
     def _title(self) -> str:
         return f"{self._plan.node.region}/{self._plan.node.name}"
 
-    def _ask(self, name: str) -> dict[str, Any]:
+    def _ask(self, name: str) -> messages.NodeSettings:
         host = self._plan.hosts.get(name)
         if host is None:
-            return {"settings": {}, "is_ready": False}
+            return {"settings": {}, "is_ready": False, "sealing_key": None}
         try:
-            return ask(host, "settings", owner=self._plan.owner(name))
+            return call(
+                host, messages.SETTINGS, messages.OwnerRequest(owner=self._plan.owner(name))
+            )
         except SubstrateError:
-            return {"settings": {}, "is_ready": False}
+            return {"settings": {}, "is_ready": False, "sealing_key": None}
+
+
+def _observe(plan: HostPlan, *, with_size: bool = False) -> messages.NodeState:
+    request: messages.ObserveRequest = {
+        "health": plan.health,
+        "data_dir": plan.node.settings.data_dir,
+        "devices": plan.devices,
+        "with_size": with_size,
+    }
+    return call(plan.host, messages.OBSERVE, request)
 
 
 def _certify(plan: HostPlan, certificate: Certificate, neighbours: _HostNeighbours) -> None:
     """Give the node its certificate; in its turn if that changes what clients are shown."""
-    lay = partial(
-        ask,
-        plan.host,
-        "certify",
-        owner=plan.owner(),
-        certificate=certificate.certificate,
-        key=certificate.key,
-        digest=plan.digest,
-        timeout_s=plan.node.start_timeout_s,
-    )
-    if not lay(has_turn=False)["needs_turn"]:
+    request: messages.CertifyRequest = {
+        "owner": plan.owner(),
+        "certificate": certificate.certificate,
+        "key": certificate.key,
+        "has_turn": False,
+        "digest": plan.digest,
+        "timeout_s": plan.node.start_timeout_s,
+    }
+    if not call(plan.host, messages.CERTIFY, request)["needs_turn"]:
         return
+    request["has_turn"] = True
     with neighbours.region_lock():
         try:
-            lay(has_turn=True)
+            call(plan.host, messages.CERTIFY, request)
         except SubstrateError:
             neighbours.stop_turns()
             raise
 
 
-def _status(found: Mapping[str, Any]) -> NodeStatus:
+def _status(found: messages.NodeState) -> NodeStatus:
     if found["pid"] is not None:
         return NodeStatus.RUNNING if found["is_ready"] else NodeStatus.NOT_READY
     return NodeStatus.DEAD if found["has_data"] or found["config_digest"] else NodeStatus.ABSENT
 
 
-def _config(plan: HostPlan, found: Mapping[str, Any]) -> ConfigStatus:
+def _config(plan: HostPlan, found: messages.NodeState) -> ConfigStatus:
     if found["config_digest"] is None or found["unit_digest"] is None:
         return ConfigStatus.MISSING
     declared = (
         digest(render(plan.node.settings)),
-        digest(render_unit(plan.node.settings.data_dir, found["engine"])),
+        digest(plan.unit(found["engine"])),
     )
     if (found["config_digest"], found["unit_digest"]) != declared or not found["is_enabled"]:
         return ConfigStatus.CHANGED_BY_HAND

@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket_platform.errors import SubstrateError, WaitTimeout
-from rucket_platform.hosts.connection import ask
+from rucket_platform.hosts.agent import messages
+from rucket_platform.hosts.connection import call
 from rucket_platform.hosts.nodes import HostNodes
 from rucket_platform.substrates.substrate import NodeStatus
 from rucket_platform.wait import wait_until
@@ -36,18 +37,18 @@ def reboot(plan: HostPlan) -> None:
         raise SubstrateError(
             f"{title} wasn't rebooted: {', '.join(unwell())} isn't ready; mend that, and try again"
         ) from None
-    boot_id = ask(plan.host, "reboot", owner=plan.owner())["boot_id"]
+    boot_id = call(plan.host, messages.REBOOT, messages.OwnerRequest(owner=plan.owner()))["boot_id"]
     trouble = ""
 
     def is_back() -> bool:
         nonlocal trouble
         try:
-            found = ask(plan.host, "facts", ports=[], data_dir=plan.node.settings.data_dir)
+            found = call(plan.host, messages.FACTS, messages.FactsRequest(ports=[], data_dir="/"))
         except SubstrateError as error:  # one that goes down, or comes up, may fail in any way
             trouble = f" ({error})"
             return False
         trouble = ""
-        return bool(found["boot_id"] != boot_id)
+        return found["boot_id"] != boot_id
 
     def is_ready() -> bool:
         return HostNodes().observe(plan).seen.status is NodeStatus.RUNNING
@@ -63,6 +64,8 @@ def reboot(plan: HostPlan) -> None:
 
 def _is_ready(plan: HostPlan, node: str) -> bool:
     try:
-        return bool(ask(plan.hosts[node], "settings", owner=plan.owner(node))["is_ready"])
+        return call(
+            plan.hosts[node], messages.SETTINGS, messages.OwnerRequest(owner=plan.owner(node))
+        )["is_ready"]
     except SubstrateError:
         return False

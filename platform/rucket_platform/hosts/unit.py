@@ -1,41 +1,95 @@
-"""The unit by which systemd runs a node: that of the repository, for a release and its data."""
+"""Renders a node's systemd unit from the packaged `rucket.service`."""
 
 from __future__ import annotations
 
-from pathlib import Path
+from typing import TYPE_CHECKING, Any
 
-from rucket_platform.hosts.agent import SERVICE, container_lines
+from rucket_platform.hosts.agent.containers import LOW_PORTS_VARIABLE, container_lines
+from rucket_platform.hosts.agent.layout import MOUNT_CHECK_NAME, SERVICE, SETTINGS
+from rucket_platform.hosts.agent.unit_syntax import quote_path
+from rucket_platform.hosts.node_needs import HOMES, directories_of, is_below
 from rucket_platform.resources import resource
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rucket_platform.hosts.agent.messages import Directory
 
 _UNIT = resource("systemd/rucket.service")
 _PROGRAM = "/opt/rucket/bin/rucket"
 _STATE_DIRECTORY = "/var/lib/rucket"
 _AFTER = "After=network-online.target"
 _OF_USER = ("User=", "StateDirectory", "UMask=")
+# The plus sign runs it as root and outside the sandbox.
+_MOUNT_CHECK = f"ExecStartPre=+/bin/sh {SETTINGS / MOUNT_CHECK_NAME}"
 
 
-def render_unit(data_dir: str, engine: str | None = None) -> str:
-    """Write the unit for a node whose data lies in `data_dir`.
+def render_unit(
+    data_dir: str,
+    engine: str | None = None,
+    sections: Mapping[str, Mapping[str, Any]] | None = None,
+    *,
+    has_low_ports: bool = False,
+) -> str:
+    """Return the text of the unit.
 
     Args:
-        data_dir: Where its data lies.
-        engine: What runs it in a container: `podman` or `docker`; None for none.
+        data_dir: The node's data directory.
+        engine: `podman` or `docker` if the node runs in a container.
+        sections: The node's further settings, which may name devices and a backup directory.
+        has_low_ports: Whether the node listens on a port below 1024.
     """
+    directories = directories_of(data_dir, sections or {})
     text = _UNIT.read_text(encoding="utf-8").replace(_PROGRAM, "/opt/rucket/current/bin/rucket")
-    if engine is not None:
-        text = _in_container(text, engine)
-    if Path(data_dir).is_relative_to(_STATE_DIRECTORY):
+    text = _replace_line(text, "ExecStart=", f"{_MOUNT_CHECK}\nExecStart=")
+    if engine is None:
+        text = _with_access(text, directories, has_low_ports=has_low_ports)
+    else:
+        text = _in_container(text, engine, has_low_ports=has_low_ports)
+    # Only the data directory is required. The server runs without a disk that has failed.
+    path = directories[0]["path"]
+    if is_below(path, [_STATE_DIRECTORY]):
         return text
-    text = text.replace("[Service]\n", f"RequiresMountsFor={data_dir}\n\n[Service]\n", 1)
-    return text.replace(
-        "ProtectSystem=strict\n", f"ProtectSystem=strict\nReadWritePaths={data_dir}\n", 1
+    return _replace_line(text, "[Service]", f"RequiresMountsFor={quote_path(path)}\n\n[Service]")
+
+
+def _with_access(text: str, directories: list[Directory], *, has_low_ports: bool) -> str:
+    """Open the sandbox for the node's directories and ports."""
+    if has_low_ports:
+        granted = "CAP_NET_BIND_SERVICE"
+        lines = f"AmbientCapabilities={granted}\nCapabilityBoundingSet={granted}"
+        text = _replace_line(text, "CapabilityBoundingSet=", lines)
+    if any(is_below(directory["path"], HOMES) for directory in directories):
+        # Nothing can be mounted below the inaccessible directories of `yes`.
+        text = _replace_line(text, "ProtectHome=yes", "ProtectHome=tmpfs")
+    access = "".join(
+        f"\n{_access_line(directory)}"
+        for directory in directories
+        if not is_below(directory["path"], [_STATE_DIRECTORY])
     )
+    return _replace_line(text, "ProtectSystem=strict", f"ProtectSystem=strict{access}")
 
 
-def _in_container(text: str, engine: str) -> str:
-    """The engine, which runs as root, denies the server what systemd does elsewhere."""
+def _access_line(directory: Directory) -> str:
+    # The minus sign lets the service start if the directory is missing.
+    if directory["is_bind_mounted"]:
+        return f"BindPaths={quote_path('-' + directory['path'])}"
+    optional = "" if directory["role"] == "data" else "-"
+    return f"ReadWritePaths={quote_path(optional + directory['path'])}"
+
+
+def _in_container(text: str, engine: str, *, has_low_ports: bool) -> str:
+    """Remove systemd's sandbox. The engine runs as root and confines the server itself."""
     service, _, hardening = text.partition("\nNoNewPrivileges=")
     kept = [line for line in service.splitlines() if not line.startswith(_OF_USER)]
+    if has_low_ports:
+        kept.append(f"Environment={LOW_PORTS_VARIABLE}=1")
     install = hardening[hardening.index("[Install]") :]
     text = "\n".join([*kept, container_lines(engine, SERVICE), install])
     return text.replace(_AFTER, f"{_AFTER} docker.service", 1) if engine == "docker" else text
+
+
+def _replace_line(text: str, start: str, replacement: str) -> str:
+    """Replace the beginning of the first line that begins with `start`."""
+    assert f"\n{start}" in text, start
+    return text.replace(f"\n{start}", f"\n{replacement}", 1)

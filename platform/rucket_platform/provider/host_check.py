@@ -6,22 +6,26 @@ about to change is checked for ports that are blocked: that takes a moment.
 
 from __future__ import annotations
 
+import logging
 import os
 import sys
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 
 from rucket_platform.errors import ResourceRefused, SubstrateError, TopologyError
+from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.checks import (
     HostFacts,
     HostNeeds,
     find_blocked_ports,
     find_problems,
+    find_warnings,
     look,
     on_all,
     wait_for_boot,
 )
-from rucket_platform.hosts.connection import ask
+from rucket_platform.hosts.connection import call
+from rucket_platform.hosts.node_needs import directories_of
 from rucket_platform.hosts.release import RELEASE, build_archive, release_name
 from rucket_platform.provider.host_properties import host_of
 from rucket_platform.provider.properties import Properties, is_unknown
@@ -33,11 +37,14 @@ if TYPE_CHECKING:
 
 _READY = "ready"
 
+_logger = logging.getLogger(__name__)
+
 
 class HostCheckKind:
     """What all hosts of a deployment need, and get, before any node changes.
 
-    An element of `nodes` has `host`, `region`, `node`, `data_dir`, `ports` and `reaches`.
+    An element of `nodes` has `host`, `region`, `node`, `data_dir`, `ports` and `reaches`. It
+    may have `sections`, the settings that name further directories, and `root_disk_paths`.
     """
 
     token = "rucket:platform:HostCheck"
@@ -99,6 +106,8 @@ class HostCheckKind:
         needs = _needs(inputs)
         found, silent = look(needs)
         _refuse([*silent, *find_problems(needs, found, inputs["release"])])
+        for warning in find_warnings(found):
+            _logger.warning("%s", warning)
         return found
 
 
@@ -116,6 +125,11 @@ def _needs(inputs: Properties) -> list[HostNeeds]:
             data_dir=node["data_dir"],
             ports=tuple(node["ports"]),
             reaches=tuple((address, port) for address, port in node["reaches"]),
+            directories=tuple(
+                directories_of(
+                    node["data_dir"], node.get("sections", {}), node.get("root_disk_paths", ())
+                )
+            ),
         )
         for node in inputs["nodes"]
     ]
@@ -140,7 +154,8 @@ def _install(lacking: list[HostFacts], inputs: Properties) -> None:
     def install(one: HostNeeds) -> None:
         kind = kinds[one.host.name]
         is_compiled = kind[1] == sys.version_info[:2]
-        ask(one.host, "install", archives[kind], release=release, compile=not is_compiled)
+        request: messages.InstallRequest = {"release": release, "compile": not is_compiled}
+        call(one.host, messages.INSTALL, request, archives[kind])
 
     needs = [one for one in _needs(inputs) if one.host.name in kinds]
     _refuse([str(one) for one in on_all(install, needs) if isinstance(one, SubstrateError)])
@@ -167,7 +182,6 @@ def _state(inputs: Properties, state: Properties, found: list[HostFacts]) -> Pro
     if inputs["release"] == known == os.environ.get(RELEASE):
         return {**inputs, "previous_release": known, "hosts": _READY}
     others = [release for one in found if (release := one.facts["release"]) != inputs["release"]]
-    (before, count), *_ = Counter(filter(None, others)).most_common(1) or [(None, 0)]
-    if 2 * count <= len(found):
-        before = known
+    counts = Counter(filter(None, others))
+    before = next((name for name, count in counts.items() if 2 * count > len(found)), known)
     return {**inputs, "previous_release": before, "hosts": _READY}

@@ -20,7 +20,8 @@ from typing import TYPE_CHECKING, Any
 
 from rucket_platform.clients.health import Health, probe
 from rucket_platform.errors import HostUnreachable, ResourceRefused, SubstrateError
-from rucket_platform.hosts.connection import ask
+from rucket_platform.hosts.agent import messages
+from rucket_platform.hosts.connection import call
 from rucket_platform.hosts.nodes import HostNodes, HostObservation, HostPlan
 from rucket_platform.provider.host_properties import LOST_HOSTS, host_of, lost_hosts
 from rucket_platform.provider.leaving import leave_others
@@ -46,7 +47,7 @@ _RESTARTING = (
     *("release", "bind", "port", "metrics_port"),
     *("access_key_id", "secret_access_key", "sections"),
 )
-_QUIET = ("hosts", "data", "start_timeout_s")
+_QUIET = ("hosts", "data", "start_timeout_s", "root_disk_paths")
 _DESIRED = {"status": NodeStatus.RUNNING.value, "config": ConfigStatus.AS_DECLARED.value}
 _REACH_TIMEOUT_S = 2.0
 
@@ -59,6 +60,7 @@ class HostNodeKind:
     inputs: Mapping[str, bool] = {
         **dict.fromkeys(("stack", *_REPLACING, *_RESTARTING, *_QUIET), True),
         "sections": False,
+        "root_disk_paths": False,
         **dict.fromkeys(CERTIFICATE, False),
     }
     desired: Mapping[str, str] = _DESIRED
@@ -120,13 +122,15 @@ class HostNodeKind:
         settings = {}
         for name, host in plan.hosts.items():
             try:
-                settings[name] = ask(host, "settings", owner=plan.owner(name))["settings"]
+                settings[name] = call(
+                    host, messages.SETTINGS, messages.OwnerRequest(owner=plan.owner(name))
+                )["settings"]
             except SubstrateError:
                 settings[name] = {}
         name, port = plan.node.name, plan.node.settings.port
         own = settings.pop(name)
         if is_lost and not own:
-            own = plan.node.settings.sections
+            own = dict(plan.node.settings.sections)
         endpoints = {
             other: client_url(
                 join_address(plan.hosts[other].address, _port(found, port)), found.get("server", {})
@@ -176,6 +180,7 @@ def host_plan(inputs: Mapping[str, Any]) -> HostPlan:
         ),
         release=inputs["release"],
         hosts={name: host_of(host) for name, host in inputs["hosts"].items()},
+        root_disk_paths=tuple(inputs.get("root_disk_paths") or ()),
     )
 
 

@@ -15,7 +15,8 @@ import secrets
 from typing import TYPE_CHECKING, Any
 
 from rucket_platform.errors import ResourceRefused, SubstrateError
-from rucket_platform.hosts.connection import ask
+from rucket_platform.hosts.agent import messages
+from rucket_platform.hosts.connection import call
 from rucket_platform.provider.credentials import generated_pair, given_pair
 from rucket_platform.provider.end_of_replication import REGIONS
 from rucket_platform.provider.host_properties import LOST_HOSTS, host_of, lost_hosts
@@ -177,13 +178,15 @@ def _require_hosts(state: Properties, inputs: Properties) -> None:
             )
 
 
-def _ask(inputs: Properties) -> list[dict[str, Any]]:
+def _ask(inputs: Properties) -> list[messages.NodeSettings]:
     """What all hosts know; one that is silent may have the secrets of data that is there."""
     answers = []
     for node in inputs["nodes"]:
         owner = {"stack": inputs["stack"], "region": node["region"], "node": node["node"]}
         try:
-            answers.append(ask(host_of(node["host"]), "settings", owner=owner))
+            answers.append(
+                call(host_of(node["host"]), messages.SETTINGS, messages.OwnerRequest(owner=owner))
+            )
         except SubstrateError as error:
             raise ResourceRefused(str(error)) from error
     return answers
@@ -193,7 +196,7 @@ def _members(settings: Mapping[str, Any]) -> set[str]:
     return set(member_addresses(settings))
 
 
-def _sealing_key(answers: list[dict[str, Any]], inputs: Properties) -> str | None:
+def _sealing_key(answers: list[messages.NodeSettings], inputs: Properties) -> str | None:
     """What the node that was alone until now seals secrets under, and all will from now on."""
     if inputs["section"] != CLUSTER or len(_names(inputs)) == 1:
         return None

@@ -10,12 +10,13 @@ import httpx
 from rucket_platform.clients.admin import AdminClient, GeoStatus
 from rucket_platform.clients.connection import Connection
 from rucket_platform.errors import ResourceRefused, SubstrateError
-from rucket_platform.hosts.connection import ask
+from rucket_platform.hosts.agent import messages
+from rucket_platform.hosts.connection import call
 from rucket_platform.provider.host_properties import host_of
 from rucket_platform.settings_file.geo_section import GEO
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
     from rucket_platform.provider.properties import Properties
     from rucket_platform.topology import Host
@@ -36,14 +37,15 @@ class HostTransport(httpx.BaseTransport):
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
         """Carry one."""
-        signed: dict[str, Any] = {
+        signed: messages.ProxyRequest = {
+            "owner": self._owner,
             "method": request.method,
             "path": request.url.raw_path.decode(),
             "headers": dict(request.headers),
             "body": request.read().decode(),
         }
         try:
-            answer = ask(self._host, "carry", owner=self._owner, **signed)
+            answer = call(self._host, messages.PROXY_REQUEST, signed)
         except SubstrateError as error:
             raise httpx.ConnectError(str(error)) from error
         return httpx.Response(answer["status"], text=answer["body"], request=request)
@@ -72,7 +74,7 @@ class LeavingHosts:
             SubstrateError: None is ready.
             ServerUnreachable: That one doesn't answer any more.
         """
-        found = _ask_all(self._nodes, self._stack, "settings")
+        found = _settings_of(self._nodes, self._stack)
         if all(answer is not None and not answer["settings"] for answer in found):
             return None
         for node, answer in zip(self._nodes, found, strict=True):
@@ -86,8 +88,13 @@ class LeavingHosts:
         Raises:
             SubstrateError: A host can't be reached.
         """
-        timeout_s = _RESTART_TIMEOUT_S
-        hidden = _ask_all(self._nodes, self._stack, "hide", timeout_s=timeout_s)
+
+        def hide(host: Host, owner: messages.Owner) -> messages.Empty:
+            return call(
+                host, messages.HIDE, messages.HideRequest(owner=owner, timeout_s=_RESTART_TIMEOUT_S)
+            )
+
+        hidden = _on_all(self._nodes, self._stack, hide)
         silent = [
             node["node"] for node, answer in zip(self._nodes, hidden, strict=True) if answer is None
         ]
@@ -115,7 +122,7 @@ def s3_regions(nodes: Sequence[Properties], stack: str) -> frozenset[str]:
         ResourceRefused: One of them isn't there, so that it can't have what a region has that goes.
     """
     known = {}
-    for node, answer in zip(nodes, _ask_all(nodes, stack, "settings"), strict=True):
+    for node, answer in zip(nodes, _settings_of(nodes, stack), strict=True):
         if answer is not None and answer["settings"]:
             known[node["region"]] = str(answer["settings"]["server"]["region"])
     silent = sorted({node["region"] for node in nodes} - known.keys())
@@ -127,14 +134,24 @@ def s3_regions(nodes: Sequence[Properties], stack: str) -> frozenset[str]:
     return frozenset(known.values())
 
 
-def _ask_all(
-    nodes: Sequence[Properties], stack: str, operation: str, **request: Any
-) -> list[dict[str, Any] | None]:
-    """What all hosts answer; None where one can't."""
+def _settings_of(nodes: Sequence[Properties], stack: str) -> list[messages.NodeSettings | None]:
+    return _on_all(
+        nodes,
+        stack,
+        lambda host, owner: call(host, messages.SETTINGS, messages.OwnerRequest(owner=owner)),
+    )
 
-    def ask_one(node: Properties) -> dict[str, Any] | None:
+
+def _on_all(
+    nodes: Sequence[Properties],
+    stack: str,
+    send: Callable[[Host, messages.Owner], messages.Response],
+) -> list[messages.Response | None]:
+    """Send a request to all hosts at once. A host that fails gives None."""
+
+    def ask_one(node: Properties) -> messages.Response | None:
         try:
-            return ask(host_of(node["host"]), operation, owner=_owner(node, stack), **request)
+            return send(host_of(node["host"]), _owner(node, stack))
         except SubstrateError:
             return None
 

@@ -236,6 +236,7 @@ class HostNodeArgs:
     certificate: pulumi.Input[str] | None = None
     certificate_key: pulumi.Input[str] | None = None
     authority: pulumi.Input[str | None] | None = None
+    root_disk_paths: list[str] | None = None
 
 
 class HostNode(_Resource[HostNodeArgs]):

@@ -36,6 +36,7 @@ _TYPES: dict[str, dict[str, object]] = {
     "port": {"type": "integer"},
     "proxy_protocol": {"type": "array", "items": _TEXT},
     "regions": {"type": "array", "items": _TEXT},
+    "root_disk_paths": {"type": "array", "items": _TEXT},
     "scraped": {"type": "array", "items": _TEXT},
     "sections": {"type": "object", "additionalProperties": _ANY},
     "start_timeout_s": {"type": "number"},

@@ -1,0 +1,87 @@
+"""Creates, measures and deletes the directories that a node writes to."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from rucket_platform.hosts.agent import layout, system
+from rucket_platform.hosts.agent.messages import Directory, Refused
+
+if TYPE_CHECKING:
+    import pwd
+
+_BLOCK_BYTES = 512
+
+
+def prepare(directory: Directory, account: pwd.struct_passwd) -> None:
+    """Create a directory if necessary, and give it to the server's user if it is empty.
+
+    Raises:
+        Refused: A device holds another user's files.
+    """
+    path = Path(directory["path"])
+    if directory["role"] == "backup":
+        # A file server may deny root what it allows the server's user. Backups log their failures.
+        with contextlib.suppress(OSError):
+            _adopt_if_empty(path, account)
+    elif not _adopt_if_empty(path, account):
+        raise Refused(f"{path} holds something else; name an empty directory in `devices`")
+
+
+def has_content(path: Path) -> bool:
+    """Whether `path` is a directory that holds more than a new file system does."""
+    return path.is_dir() and any(entry.name != "lost+found" for entry in path.iterdir())
+
+
+def used_bytes(path: Path) -> int:
+    """Return the allocated size of everything below `path`."""
+    total = 0
+    for entry in path.rglob("*"):
+        with contextlib.suppress(FileNotFoundError):
+            total += entry.lstat().st_blocks * _BLOCK_BYTES
+    return total
+
+
+def free_bytes(path: Path) -> int:
+    """Return the free space of the file system that holds `path` or would hold it."""
+    while not path.exists():
+        path = path.parent
+    return shutil.disk_usage(path).free
+
+
+def delete(paths: list[Path]) -> None:
+    """Delete a node's directories.
+
+    Raises:
+        Refused: One of them holds another user's files. Nothing was deleted.
+    """
+    account = system.find_account()
+    if account is None:
+        return
+    own = [path for path in paths if path.is_dir() and path.stat().st_uid == account.pw_uid]
+    for path in paths:
+        if path not in own and has_content(path):
+            raise Refused(f"won't delete {path}: it doesn't belong to the user {layout.USER}")
+    for path in own:
+        for entry in path.iterdir() if path.exists() else ():
+            if entry.is_dir() and not entry.is_symlink():
+                shutil.rmtree(entry)
+            else:
+                entry.unlink()
+        with contextlib.suppress(OSError):  # it may be a mount point
+            path.rmdir()
+
+
+def _adopt_if_empty(path: Path, account: pwd.struct_passwd) -> bool:
+    path.mkdir(mode=0o700, parents=True, exist_ok=True)
+    if path.stat().st_uid == account.pw_uid:
+        return True
+    if has_content(path):
+        return False
+    os.chown(path, account.pw_uid, account.pw_gid)
+    path.chmod(0o700)
+    return True

@@ -1,0 +1,50 @@
+"""The names and paths that a deployment uses on a host.
+
+```
+/opt/rucket/<release>/       bin/rucket, app/, site/
+/opt/rucket/current          link to the release that runs
+/opt/rucket/proven, before   links to the last two releases that became ready
+/usr/local/bin/rucket        runs the current release
+/etc/rucket/                 mode 0750
+├── rucket.toml              the server's settings, mode 0600
+├── node.json                the stack, region and node that own this host
+├── mounts.json              the mount point of each directory that the node writes to
+├── check-mounts             checks these mount points before each start
+├── volumes, data_dir        the directories that a container receives
+├── tls/                     certificate.pem, key.pem
+└── applied                  digest of what the running server was started with
+/etc/systemd/system/rucket.service
+/etc/systemd/system/rucket.service.d/hidden.conf    while the region leaves its deployment
+/var/lib/rucket              data, unless `devices` names other directories
+
+/etc/rucket-monitoring/      stack (the owner), prometheus/, grafana/
+/etc/rucket-front/           the same for the load balancer
+/etc/systemd/system/rucket-{prometheus,grafana,front}.service
+```
+"""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+PROGRAMS = Path("/opt/rucket")
+COMMAND = Path("/usr/local/bin/rucket")
+SETTINGS = Path("/etc/rucket")
+UNITS = Path("/etc/systemd/system")
+UNIT = UNITS / "rucket.service"
+HIDDEN = UNITS / "rucket.service.d" / "hidden.conf"
+MONITORING = Path("/etc/rucket-monitoring")
+FRONT = Path("/etc/rucket-front")
+STATES = Path("/var/lib")
+LOCK = Path("/run/lock/rucket-deployment.lock")
+MOUNT_CHECK_NAME = "check-mounts"
+
+SERVICE = "rucket"
+USER = "rucket"
+SEARCH_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+LOWEST_UNPRIVILEGED_PORT = 1024
+
+PYTHON_IMAGE = "localhost/rucket-python"
+ENGINE = os.environ.get("RUCKET_ENGINE")
+"""`podman` or `docker` if the host has no suitable Python and a container provides it."""

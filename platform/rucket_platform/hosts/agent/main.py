@@ -1,0 +1,37 @@
+"""The entry point of the agent."""
+
+from __future__ import annotations
+
+from rucket_platform.hosts.agent import (
+    certificates,
+    machine,
+    messages,
+    node,
+    releases,
+    server,
+    services,
+)
+from rucket_platform.hosts.agent.dispatch import Route, serve
+
+ROUTES = (
+    Route(messages.FACTS, machine.facts),
+    Route(messages.LISTEN, machine.listen),
+    Route(messages.CONNECT, machine.connect),
+    Route(messages.REBOOT, machine.reboot),
+    Route(messages.INSTALL, releases.install),
+    Route(messages.APPLY, node.apply),
+    Route(messages.OBSERVE, node.observe),
+    Route(messages.SETTINGS, node.settings),
+    Route(messages.HIDE, node.hide),
+    Route(messages.REMOVE, node.remove),
+    Route(messages.PROXY_REQUEST, server.proxy_request),
+    Route(messages.CERTIFY, certificates.certify),
+    Route(messages.START_SERVICES, services.start),
+    Route(messages.OBSERVE_SERVICES, services.observe),
+    Route(messages.REMOVE_SERVICES, services.remove),
+)
+
+
+def main() -> None:
+    """Handle one request."""
+    serve(*ROUTES)

@@ -1,0 +1,300 @@
+"""The operations of the agent, with the types of their requests and responses.
+
+The agent is sent with every request, so both sides always have the same version of these types.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Generic, Literal, NotRequired, TypedDict, TypeVar
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+Request = TypeVar("Request")
+Response = TypeVar("Response")
+
+Owner = dict[str, str]
+"""The `stack`, `region` and `node` that a host belongs to."""
+
+
+class Refused(Exception):
+    """The host cannot perform the operation. The message gives the reason."""
+
+
+@dataclass(frozen=True)
+class Operation(Generic[Request, Response]):
+    """One kind of request.
+
+    Attributes:
+        name: Its name on the wire.
+        is_read_only: Whether it may run while another operation changes the host.
+        program: The module whose `main` handles it.
+    """
+
+    name: str
+    is_read_only: bool = False
+    program: str = "rucket_platform.hosts.agent.main"
+
+
+class Empty(TypedDict):
+    """The response of an operation that only succeeds or fails."""
+
+
+class OwnerRequest(TypedDict):
+    """A request that only names the node that the host must have."""
+
+    owner: Owner
+
+
+class Directory(TypedDict):
+    """A directory that a node writes to.
+
+    Attributes:
+        role: The data directory, a further device for blobs, or the target of scheduled backups.
+        allow_root_disk: Whether the stack file accepts that no disk is mounted there.
+        is_bind_mounted: Whether the unit makes it visible although its parents are hidden.
+    """
+
+    path: str
+    role: Literal["data", "blobs", "backup"]
+    allow_root_disk: bool
+    is_bind_mounted: bool
+
+
+class FactsRequest(TypedDict):
+    """The ports and directories that the host's node will use."""
+
+    ports: list[int]
+    data_dir: str
+    directories: NotRequired[list[Directory]]
+
+
+class Facts(TypedDict):
+    """What a host is and has.
+
+    Attributes:
+        free_bytes: For the directory of releases and then for the data directory.
+        release: The release that last became ready.
+        disk_problems: Reasons why the node must not start, such as a disk that is not mounted.
+        disk_warnings: Directories that are on the root disk, perhaps by mistake.
+    """
+
+    system: str
+    has_systemd: bool
+    python: list[int]
+    machine: str
+    libc: str
+    clock_s: float
+    boot_id: str
+    free_bytes: dict[str, int]
+    releases: list[str]
+    release: str | None
+    owner: Owner | None
+    taken_ports: list[int]
+    disk_problems: list[str]
+    disk_warnings: list[str]
+
+
+class InstallRequest(TypedDict):
+    """A release, whose compressed archive follows the request."""
+
+    release: str
+    compile: bool
+
+
+class ObserveRequest(TypedDict):
+    """`health` is the URL of the readiness check. `with_size` reads the size of every file."""
+
+    health: str
+    data_dir: str
+    devices: NotRequired[list[str]]
+    with_size: NotRequired[bool]
+
+
+class NodeState(TypedDict):
+    """The state of a node. A digest is None if its file is missing."""
+
+    engine: str | None
+    pid: int | None
+    is_ready: bool
+    is_enabled: bool
+    config_digest: str | None
+    unit_digest: str | None
+    tls_digests: list[str | None]
+    release: str | None
+    applied: str | None
+    owner: Owner | None
+    has_data: bool
+    used_bytes: int
+
+
+class ApplyRequest(TypedDict):
+    """Everything that a node runs with.
+
+    Attributes:
+        config: The text of `rucket.toml`.
+        unit: The text of `rucket.service`.
+        digest: Identifies the settings, the unit and the release.
+        directories: The data directory comes first.
+        health: The URL of the readiness check.
+    """
+
+    owner: Owner
+    release: str
+    config: str
+    unit: str
+    digest: str
+    directories: list[Directory]
+    has_low_ports: bool
+    has_tls: bool
+    health: str
+    timeout_s: float
+
+
+class CertifyRequest(TypedDict):
+    """A certificate and its key in PEM. `has_turn` permits changing what clients are shown."""
+
+    owner: Owner
+    certificate: str
+    key: str
+    has_turn: bool
+    digest: str
+    timeout_s: float
+
+
+class CertifyResponse(TypedDict):
+    """`needs_turn` is true if nothing was done because the request had no turn."""
+
+    needs_turn: bool
+
+
+class NodeSettings(TypedDict):
+    """The parsed `rucket.toml`, which is empty if the host does not have the requested node."""
+
+    settings: dict[str, Any]
+    is_ready: bool
+    sealing_key: str | None
+
+
+class ProxyRequest(TypedDict):
+    """A signed HTTP request for the host's own server."""
+
+    owner: Owner
+    method: str
+    path: str
+    headers: dict[str, str]
+    body: str
+
+
+class ProxyResponse(TypedDict):
+    """The server's HTTP response."""
+
+    status: int
+    body: str
+
+
+class HideRequest(TypedDict):
+    """`timeout_s` bounds the wait for the restarted server."""
+
+    owner: Owner
+    timeout_s: float
+
+
+class RemoveRequest(TypedDict):
+    """With `delete_data`, the contents of `data_dir` and `devices` are deleted."""
+
+    owner: Owner
+    data_dir: str
+    devices: NotRequired[list[str]]
+    delete_data: bool
+
+
+class ListenRequest(TypedDict):
+    """The ports to listen on."""
+
+    ports: list[int]
+
+
+class ConnectRequest(TypedDict):
+    """The hosts and ports to connect to."""
+
+    addresses: list[tuple[str, int]]
+
+
+class ConnectResponse(TypedDict):
+    """The error of each failed connection, keyed by the index of its address."""
+
+    failed: dict[str, str]
+
+
+class Boot(TypedDict):
+    """Identifies the current boot of a host."""
+
+    boot_id: str
+
+
+class Service(TypedDict):
+    """Prometheus, Grafana or the load balancer.
+
+    Attributes:
+        programs: Commands, of which the first installed one runs the service.
+        home: A directory without which the service counts as not installed.
+        texts: Its configuration files by relative path.
+        health: The URL of its readiness check.
+        digest: Identifies all other fields.
+    """
+
+    name: str
+    programs: list[list[str]]
+    home: str | None
+    arguments: Sequence[str]
+    texts: dict[str, str]
+    port: int
+    health: str
+    digest: str
+
+
+class ObserveServicesRequest(TypedDict):
+    """The first service is required and the others are optional. `place` holds their files."""
+
+    place: NotRequired[str]
+    services: list[Service]
+
+
+class StartServicesRequest(ObserveServicesRequest):
+    """`stack` owns the services."""
+
+    stack: str
+    timeout_s: float
+
+
+class RemoveServicesRequest(TypedDict):
+    """With `delete_data`, the data that the services recorded is deleted too."""
+
+    place: NotRequired[str]
+    stack: str
+    names: list[str]
+    delete_data: bool
+
+
+ServiceStates = dict[str, str]
+"""`running`, `not ready` or `dead`, by service name."""
+
+FACTS = Operation[FactsRequest, Facts]("facts", is_read_only=True)
+LISTEN = Operation[ListenRequest, Empty]("listen", is_read_only=True)
+CONNECT = Operation[ConnectRequest, ConnectResponse]("connect", is_read_only=True)
+REBOOT = Operation[OwnerRequest, Boot]("reboot")
+INSTALL = Operation[InstallRequest, Empty]("install")
+APPLY = Operation[ApplyRequest, NodeState]("apply")
+OBSERVE = Operation[ObserveRequest, NodeState]("observe", is_read_only=True)
+SETTINGS = Operation[OwnerRequest, NodeSettings]("settings", is_read_only=True)
+PROXY_REQUEST = Operation[ProxyRequest, ProxyResponse]("proxy_request", is_read_only=True)
+CERTIFY = Operation[CertifyRequest, CertifyResponse]("certify")
+HIDE = Operation[HideRequest, Empty]("hide")
+REMOVE = Operation[RemoveRequest, Empty]("remove")
+START_SERVICES = Operation[StartServicesRequest, ServiceStates]("start_services")
+OBSERVE_SERVICES = Operation[ObserveServicesRequest, ServiceStates](
+    "observe_services", is_read_only=True
+)
+REMOVE_SERVICES = Operation[RemoveServicesRequest, Empty]("remove_services")

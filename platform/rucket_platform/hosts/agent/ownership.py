@@ -1,0 +1,33 @@
+"""Which stack's node a host has. A stack never changes the node of another stack."""
+
+from __future__ import annotations
+
+import json
+
+from rucket_platform.hosts.agent import layout, system
+from rucket_platform.hosts.agent.messages import Owner, Refused
+
+
+def current_owner() -> Owner | None:
+    """Return the owner of the host's node, or None if the host has no node."""
+    text = system.read(layout.SETTINGS / "node.json")
+    if text is not None:
+        return dict(json.loads(text))
+    return {"region": "(installed by hand)"} if (layout.SETTINGS / "rucket.toml").exists() else None
+
+
+def require_owner(owner: Owner) -> None:
+    """Refuse if the host has a node that belongs to anyone but `owner`."""
+    found = current_owner()
+    if found is not None and found != owner:
+        raise Refused(
+            f"it has {describe_owner(found)}, whose data would be lost. Choose another host, or "
+            f"remove that node first (rucket.service, {layout.SETTINGS} and its data)"
+        )
+
+
+def describe_owner(owner: Owner) -> str:
+    """Describe a host's node for a message."""
+    if "node" not in owner:
+        return "a server that was installed by hand"
+    return f"node {owner['region']}/{owner['node']} of stack {owner['stack']}"

@@ -1,0 +1,139 @@
+"""The releases that are installed on a host, and the links that select one."""
+
+from __future__ import annotations
+
+import compileall
+import contextlib
+import os
+import shutil
+import sys
+import tarfile
+import tempfile
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from rucket_platform.hosts.agent import containers, layout, system
+
+if TYPE_CHECKING:
+    from rucket_platform.hosts.agent.messages import Empty, InstallRequest
+
+_KEPT_COUNT = 3
+_LINKS = ("current", "proven", "before")
+# A link would not work in a container, which cannot see /usr/local/bin.
+_COMMAND = '#!/bin/sh\n# Written by the deployment.\nexec {programs}/current/bin/rucket "$@"\n'
+
+
+def install(request: InstallRequest) -> Empty:
+    """Unpack the archive on standard input beside the other releases, atomically."""
+    system.create_directory(layout.PROGRAMS, 0o755)
+    place = layout.PROGRAMS / request["release"]
+    if place.exists() and matches_runtime(place):
+        return {}
+    for leftover in layout.PROGRAMS.glob(".new-*"):
+        shutil.rmtree(leftover)
+    draft = Path(tempfile.mkdtemp(prefix=".new-", dir=layout.PROGRAMS))
+    with tarfile.open(fileobj=sys.stdin.buffer, mode="r|gz") as archive:
+        # Python has extraction filters from 3.11.4 on.
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)
+        archive.extractall(draft)
+    python = f"{sys.executable} -IB" if layout.ENGINE is None else str(place / "python")
+    for program in (draft / "bin").iterdir():
+        program.write_text(f"#!{python}\n{program.read_text()}")
+        program.chmod(0o755)
+    containers.write_launcher(draft)
+    _make_readable(draft)
+    if request["compile"]:
+        compileall.compile_dir(draft, quiet=1)
+    os.utime(draft)
+    system.run("sync", "--file-system", str(draft))
+    if place.exists():
+        place.rename(layout.PROGRAMS / f".new-{place.name}")  # the next installation deletes it
+    draft.rename(place)
+    return {}
+
+
+def installed() -> list[Path]:
+    """Return the directories of all releases."""
+    found = layout.PROGRAMS.glob("*/bin/rucket")
+    return [path.parents[1] for path in found if not path.parents[1].is_symlink()]
+
+
+def matches_runtime(release: Path) -> bool:
+    """Whether a release was installed for the Python or the engine that the host uses now."""
+    found = system.read(release / "python")
+    return found is None if layout.ENGINE is None else f"exec {layout.ENGINE} run " in (found or "")
+
+
+def current() -> str | None:
+    """Return the release that the service starts."""
+    return _target_of("current")
+
+
+def proven() -> str | None:
+    """Return the release that last became ready, which may be older than the current one."""
+    if (layout.SETTINGS / "applied").exists():
+        return current()
+    return _target_of("proven") or current()
+
+
+def activate(release: str) -> None:
+    """Select the release for the service and for the `rucket` command."""
+    _link("current", release)
+    # A command that someone else installed is left alone.
+    if not os.path.lexists(layout.COMMAND):
+        layout.COMMAND.parent.mkdir(parents=True, exist_ok=True)
+        system.write(layout.COMMAND, _COMMAND.format(programs=layout.PROGRAMS), 0o755)
+
+
+def mark_unapplied() -> None:
+    """Record that the server may now differ from what was applied.
+
+    The last two releases that became ready are remembered for a rollback.
+    """
+    applied, running, earlier = layout.SETTINGS / "applied", current(), _target_of("proven")
+    if applied.exists() and running is not None:
+        if earlier is not None and earlier != running:
+            _link("before", earlier)
+        _link("proven", running)
+    applied.unlink(missing_ok=True)
+
+
+def remove_old() -> None:
+    """Delete old releases that neither a link nor the load balancer refers to."""
+    kept = {(layout.PROGRAMS / name).resolve() for name in _LINKS}
+    front = system.read(layout.UNITS / "rucket-front.service") or ""  # upgraded after the nodes
+    newest = sorted(installed(), key=lambda path: path.stat().st_mtime, reverse=True)
+    for path in newest[_KEPT_COUNT:]:
+        if path not in kept and f"{path}/bin/" not in front:
+            shutil.rmtree(path, ignore_errors=True)
+
+
+def remove_all() -> None:
+    """Delete all releases and the `rucket` command."""
+    if system.read(layout.COMMAND) == _COMMAND.format(programs=layout.PROGRAMS):
+        layout.COMMAND.unlink()
+    for release in installed():
+        shutil.rmtree(release, ignore_errors=True)
+    for name in _LINKS:
+        (layout.PROGRAMS / name).unlink(missing_ok=True)
+    with contextlib.suppress(OSError):
+        layout.PROGRAMS.rmdir()
+
+
+def _make_readable(release: Path) -> None:
+    """Let the server's user read everything, whatever umask the archive was built with."""
+    for path in (release, *release.rglob("*")):
+        if not path.is_symlink():
+            path.chmod(0o755 if path.stat().st_mode & 0o100 or path.is_dir() else 0o644)
+
+
+def _target_of(name: str) -> str | None:
+    link = layout.PROGRAMS / name
+    return link.readlink().name if link.is_symlink() else None
+
+
+def _link(name: str, release: str) -> None:
+    draft = layout.PROGRAMS / f".{name}"
+    draft.unlink(missing_ok=True)
+    draft.symlink_to(release)
+    draft.rename(layout.PROGRAMS / name)

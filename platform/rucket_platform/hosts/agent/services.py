@@ -1,0 +1,158 @@
+"""The services that a stack runs besides its nodes: Prometheus, Grafana and the load balancer."""
+
+from __future__ import annotations
+
+import shutil
+import time
+from pathlib import Path
+
+from rucket_platform.hosts.agent import containers, layout, server, system
+from rucket_platform.hosts.agent.messages import (
+    Empty,
+    ObserveServicesRequest,
+    Refused,
+    RemoveServicesRequest,
+    Service,
+    ServiceStates,
+    StartServicesRequest,
+)
+from rucket_platform.hosts.agent.unit_syntax import quote_command
+
+_UNIT = """\
+# Written by the deployment; the next `up` overwrites this.
+[Unit]
+Description={title} of the Rucket stack {stack}
+Wants=network-online.target
+After=network-online.target
+
+[Service]
+ExecStart={command}
+{identity}Restart=on-failure
+RestartSec=5
+
+[Install]
+WantedBy=multi-user.target
+"""
+_OWN_USER = "DynamicUser=yes\nStateDirectory=rucket-{name}\n"
+_LOW_PORTS = "AmbientCapabilities=CAP_NET_BIND_SERVICE\n"
+# Docker grants capabilities only to root, who has no other privilege in the container.
+_LOW_PORTS_IN_CONTAINER = " --user=0 --cap-add=NET_BIND_SERVICE"
+
+
+def start(request: StartServicesRequest) -> ServiceStates:
+    """Start each installed service that does not already run as requested."""
+    place = Path(request.get("place", layout.MONITORING))
+    is_front = place == layout.FRONT
+    owner = system.read(place / "stack")
+    if owner not in (None, request["stack"]):
+        raise Refused(
+            f"it has the endpoint of stack {owner} already; name another host in `endpoint`"
+            if is_front
+            else f"it watches stack {owner} already; name another host in `monitoring`"
+        )
+    if _find_program(request["services"][0]) is None:
+        missing = request["services"][0]["programs"][0][0]
+        raise Refused(
+            f"{missing} isn't there: its release has no front, so the running one is kept"
+            if is_front
+            else "`monitoring` needs Prometheus on this host. Run: apt install prometheus && "
+            "systemctl disable --now prometheus"
+        )
+    system.create_directory(place, 0o755)
+    system.write(place / "stack", request["stack"], 0o644)
+    for service in request["services"]:
+        program = _find_program(service)
+        if program is not None and _state(place, service) != "running":
+            _restart(place, service, program, request)
+    return observe(request)
+
+
+def observe(request: ObserveServicesRequest) -> ServiceStates:
+    """Report the state of the first service and of every other installed one."""
+    place, first = Path(request.get("place", layout.MONITORING)), request["services"][0]
+    return {
+        service["name"]: _state(place, service)
+        for service in request["services"]
+        if service is first or _find_program(service) is not None
+    }
+
+
+def remove(request: RemoveServicesRequest) -> Empty:
+    """Stop and remove the services of a stack."""
+    place = Path(request.get("place", layout.MONITORING))
+    if system.read(place / "stack") != request["stack"]:
+        return {}
+    for name in request["names"]:
+        system.run("systemctl", "disable", "--quiet", "--now", f"rucket-{name}", may_fail=True)
+        (layout.UNITS / f"rucket-{name}.service").unlink(missing_ok=True)
+        if request["delete_data"]:
+            # systemd keeps the state of a dynamic user in `private`.
+            shutil.rmtree(layout.STATES / "private" / f"rucket-{name}", ignore_errors=True)
+            (layout.STATES / f"rucket-{name}").unlink(missing_ok=True)
+    system.run("systemctl", "daemon-reload")
+    shutil.rmtree(place)
+    return {}
+
+
+def _restart(
+    place: Path, service: Service, program: list[str], request: StartServicesRequest
+) -> None:
+    name, port, is_front = service["name"], service["port"], place == layout.FRONT
+    unit, directory = f"rucket-{name}", place / name
+    shutil.rmtree(directory, ignore_errors=True)
+    directory.mkdir()
+    for path, text in service["texts"].items():
+        (directory / path).parent.mkdir(parents=True, exist_ok=True)
+        system.write(directory / path, text, 0o644)
+    system.run("systemctl", "stop", unit, may_fail=True)
+    if system.is_port_taken(port):
+        raise Refused(
+            f"port {port} is in use there. Stop the program that uses it, or choose another port"
+            if is_front
+            else f"port {port} is in use there. If the {name} package started a service, run: "
+            f"systemctl disable --now {name}"
+        )
+    text = _UNIT.format(
+        title=name.capitalize(),
+        stack=request["stack"],
+        command=quote_command([*program, *service["arguments"]]),
+        identity=_identity(service, is_front=is_front),
+    )
+    system.write(layout.UNITS / f"{unit}.service", text, 0o644)
+    system.run("systemctl", "daemon-reload")
+    system.run("systemctl", "enable", "--quiet", unit)
+    system.run("systemctl", "restart", unit)
+    deadline_s = time.monotonic() + request["timeout_s"]
+    while not server.is_ready(service["health"]):
+        if time.monotonic() > deadline_s:
+            raise Refused(f"{name} wasn't ready in time: journalctl -u {unit}")
+        time.sleep(system.POLL_INTERVAL_S)
+    system.write(directory / "applied", service["digest"], 0o644)
+
+
+def _identity(service: Service, *, is_front: bool) -> str:
+    name = service["name"]
+    if is_front and layout.ENGINE is not None:
+        return containers.container_lines(layout.ENGINE, f"rucket-{name}", _LOW_PORTS_IN_CONTAINER)
+    has_low_port = service["port"] < layout.LOWEST_UNPRIVILEGED_PORT
+    return _OWN_USER.format(name=name) + (_LOW_PORTS if has_low_port else "")
+
+
+def _find_program(service: Service) -> list[str] | None:
+    """Return the command that runs a service, or None if it is not installed."""
+    if service["home"] is not None and not Path(service["home"]).is_dir():
+        return None
+    for name, *rest in service["programs"]:
+        found = shutil.which(name)
+        if found is not None:
+            return [found, *rest]
+    return None
+
+
+def _state(place: Path, service: Service) -> str:
+    if system.read(place / service["name"] / "applied") != service["digest"]:
+        return "dead"
+    active = system.run("systemctl", "is-active", f"rucket-{service['name']}", may_fail=True)
+    if active.strip() != "active":
+        return "dead"
+    return "running" if server.is_ready(service["health"]) else "not ready"

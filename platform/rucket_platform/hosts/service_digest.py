@@ -1,0 +1,17 @@
+"""Identifies the configuration of a service, so that a host restarts it only after a change."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from rucket_platform.hosts.agent.messages import Service
+
+
+def with_digest(service: Service) -> Service:
+    """Return `service` with the digest of its other fields."""
+    fields = {name: value for name, value in service.items() if name != "digest"}
+    text = json.dumps(fields, sort_keys=True)
+    return {**service, "digest": hashlib.sha256(text.encode()).hexdigest()}

@@ -14,6 +14,8 @@ QUICK_TESTS := $(addprefix tests/functional/test_,cluster.py objects.py buckets.
 DEPLOYMENT_TESTS := $(addprefix tests/,deploy containers charts kubernetes hosts installed)
 DEPLOYING := -n 2 --dist loadfile --timeout 900
 PLATFORM := .venv/bin/python -m rucket_platform
+# Started as a module, rucketctl names make targets in its messages.
+RUCKETCTL := $(PLATFORM).ctl
 
 ##@ Start here
 
@@ -23,7 +25,7 @@ help: ## Show this list
 
 .PHONY: up
 up: .venv/installed ## Deploy a stack's regions with a real `pulumi up`, by default on this machine, and print their endpoints (STACK=local)
-	@$(PLATFORM).stacks up --stack $(STACK)
+	@$(RUCKETCTL) up --stack $(STACK)
 
 .PHONY: test
 test: .venv/installed ## Set up and run the quick suite: unit tests, a real server and a real cluster
@@ -37,43 +39,43 @@ test-all: .venv/installed ## Run the remaining tests, except deployments: simula
 
 .PHONY: status
 status: .venv/installed ## Show the regions, and the state of their nodes
-	@$(PLATFORM).stacks status --stack $(STACK)
+	@$(RUCKETCTL) status --stack $(STACK)
 
 .PHONY: outputs
 outputs: .venv/installed ## Print endpoints and credentials as one JSON object (secrets masked unless SHOW_SECRETS=1)
-	@$(PLATFORM).stacks outputs --stack $(STACK)
+	@$(RUCKETCTL) outputs --stack $(STACK)
 
 .PHONY: credentials
 credentials: .venv/installed ## Print AWS_… variables of a region, for eval "$(make -s credentials REGION=eu)"
-	@$(PLATFORM).stacks credentials --stack $(STACK) $(if $(REGION),--region $(REGION)) $(if $(S3_USER),--user $(S3_USER))
+	@$(RUCKETCTL) credentials --stack $(STACK) $(if $(REGION),--region $(REGION)) $(if $(S3_USER),--user $(S3_USER))
 
 .PHONY: env
 env: .venv/installed ## Print the environment for plain pulumi commands, for eval "$(make -s env)"
-	@$(PLATFORM).stacks env --stack $(STACK)
+	@$(RUCKETCTL) env --stack $(STACK)
 
 .PHONY: finish
 finish: .venv/installed ## Finish an upgrade, region after region: from then on there is no way back
-	@$(PLATFORM).stacks finish --stack $(STACK)
+	@$(RUCKETCTL) finish --stack $(STACK)
 
 .PHONY: rollback
 rollback: .venv/installed ## Bring hosts and pods back to the release before the last upgrade, until it is finished
-	@$(PLATFORM).stacks rollback --stack $(STACK)
+	@$(RUCKETCTL) rollback --stack $(STACK)
 
 .PHONY: reboot
 reboot: .venv/installed ## Reboot the hosts, as a new kernel needs it, each while all others of its region are ready
-	@$(PLATFORM).stacks reboot --stack $(STACK)
+	@$(RUCKETCTL) reboot --stack $(STACK)
 
 .PHONY: down
 down: .venv/installed ## End the regions; the stack file says whether data is kept
-	@$(PLATFORM).stacks down --stack $(STACK)
+	@$(RUCKETCTL) down --stack $(STACK)
 
 .PHONY: image
 image: .venv/installed ## Build the container image (BASE=python:3.11-slim TAG=rucket:latest ARCH=arm64)
-	@$(PLATFORM).image $(if $(BASE),--base $(BASE)) $(if $(TAG),--tag $(TAG)) $(if $(ARCH),--arch $(ARCH))
+	@$(RUCKETCTL) image $(if $(BASE),--base $(BASE)) $(if $(TAG),--tag $(TAG)) $(if $(ARCH),--arch $(ARCH))
 
 .PHONY: tools
 tools: .venv/installed ## Install the pinned Pulumi tools (`make up` does it, too)
-	@$(PLATFORM).tools
+	@$(RUCKETCTL) tools
 
 ##@ Development
 
@@ -182,6 +184,10 @@ chart-files: .venv/installed ## Renew the chart's copies of alerts and dashboard
 	manifest=docs/examples/kubernetes/rucket.yaml
 	made=$$(sed '/^---$$/,$$d' $$manifest; "$$helm" template rucket infra/charts/rucket --set auth.existingSecret=rucket --skip-tests)
 	printf '%s\n' "$$made" > $$manifest
+
+.PHONY: installed-test
+installed-test: tools ## Install the wheel outside the checkout and deploy from there, to processes and (as root) to hosts
+	@$(PYTEST) tests/installed --timeout 900
 
 .PHONY: hosts-test
 hosts-test: tools ## A region on three local machines, by SSH (as root; needs systemd-container and openssh-server, and for two tests haproxy, nginx and libnginx-mod-stream)

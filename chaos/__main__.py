@@ -1,4 +1,4 @@
-"""`python -m chaos`: run scenarios against a server, and judge it."""
+"""Run scenarios against a server, and judge it."""
 
 from __future__ import annotations
 
@@ -25,6 +25,7 @@ from chaos.server_stage import can_meet, foreign_stage, own_stage, unmet_needs
 from chaos.stage import Stage
 from rucket_platform.command_line import ExitCode, run_command
 from rucket_platform.errors import PlatformError
+from rucket_platform.invocation import harness_command
 from rucket_platform.reports.folder import check_folder, write_folder
 from rucket_platform.targets.choice import add_options, endpoint_target
 from rucket_platform.targets.reach import check_reach
@@ -243,7 +244,7 @@ def _seeds(text: str) -> range:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(prog="python -m chaos", description=__doc__)
+    parser = argparse.ArgumentParser(prog=harness_command("chaos", "chaos"), description=__doc__)
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
     listing = commands.add_parser("list", help="list the scenarios, and what each shows")
     listing.set_defaults(run=_list)

@@ -1,4 +1,4 @@
-"""`python -m conformance`: run the suite, hold runs against expectations, compare them."""
+"""Run the suite, hold runs against expectations, compare them."""
 
 from __future__ import annotations
 
@@ -28,6 +28,7 @@ from conformance.results import Run, read_run
 from conformance.selection import Selection, selected_tests
 from conformance.suite import COMMIT, cached_suite, prepare_suite
 from rucket_platform.command_line import ExitCode, positive, run_command
+from rucket_platform.invocation import harness_command
 from rucket_platform.reports.folder import check_folder, write_folder
 from rucket_platform.reports.page import html
 from rucket_platform.targets.choice import add_options, chosen_target
@@ -111,7 +112,8 @@ def _conclude(run: Run, judgement: Judgement | None) -> int:
         for name in judgement.regressions:
             print(f"regression: {name}: {run.by_id[name].cause}")
         for name in judgement.unexpected_passes:
-            print(f"unexpected pass: {name}: take it off the list (python -m conformance settle)")
+            runner = harness_command("conformance", "conformance")
+            print(f"unexpected pass: {name}: take it off the list ({runner} settle)")
     for line in score_lines(run):
         print(line)
     if judgement is None:
@@ -161,7 +163,9 @@ def _print_cached_suite(_: argparse.Namespace) -> int:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(prog="python -m conformance", description=__doc__)
+    parser = argparse.ArgumentParser(
+        prog=harness_command("conformance", "conformance"), description=__doc__
+    )
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
     run = commands.add_parser("run", help="run the suite against a server")
     run.set_defaults(run=_run)

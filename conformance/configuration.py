@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from rucket_platform.errors import TargetError
+from rucket_platform.invocation import command
 from rucket_platform.targets.own_server import WantedUser
 
 if TYPE_CHECKING:
@@ -66,7 +67,7 @@ def account_sets(accounts: Iterable[Account]) -> tuple[Mapping[str, Account], ..
         raise TargetError(
             "the suite needs six accounts, each another user's: "
             f"{', '.join(ROLES)}; add {', '.join(missing)} to the file of --users, or to the "
-            "`users` of the stack's region and run `make up`"
+            f"`users` of the stack's region and run `{command('up')}`"
         )
     return tuple(sets)
 

@@ -1,5 +1,5 @@
 # yaml-language-server: $schema=../docs/stack.schema.json
-# One region in a container. Needs a container engine, and the image: make image.
+# One region in a container. Needs a container engine, and the image from `rucketctl image`.
 config:
   rucket:topology:
     substrate: containers

@@ -3,7 +3,7 @@
 config:
   rucket:topology:
     substrate: kubernetes
-    image: registry.example.com/rucket:0.2.0 # `make image`, and push it there
+    image: registry.example.com/rucket:0.2.0 # build it with `rucketctl image`, and push it
     start_timeout_s: 600
     data: keep # what `down` does with the volumes: keep or delete
     replicate: true # what is written to one region is read in the other

@@ -1,4 +1,4 @@
-"""`python -m loadtests`: load a server, hold what came of it against thresholds, compare runs."""
+"""Load a server, hold what came of it against thresholds, compare runs."""
 
 from __future__ import annotations
 
@@ -32,6 +32,7 @@ from loadtests.shapes import Knee, ShapeName, make_shape
 from loadtests.swarm import Swarm, run_swarm
 from loadtests.thresholds import TOTAL, check_thresholds, read_thresholds
 from rucket_platform.command_line import ExitCode, positive, run_command
+from rucket_platform.invocation import harness_command
 from rucket_platform.reports.folder import check_folder, write_folder
 from rucket_platform.reports.page import html
 from rucket_platform.targets.choice import add_options, chosen_target
@@ -168,7 +169,7 @@ def _compare(options: argparse.Namespace) -> int:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(prog="python -m loadtests", description=__doc__)
+    parser = argparse.ArgumentParser(prog=harness_command("load", "loadtests"), description=__doc__)
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
     run = commands.add_parser("run", help="load a server")
     run.set_defaults(run=_run)

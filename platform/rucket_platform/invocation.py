@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 
+from rucket_platform.installation import scripts_directory, shell_name
 from rucket_platform.resources import checkout
 
 COMMAND_VARIABLE = "RUCKET_COMMAND"
@@ -16,7 +17,7 @@ DEFAULT_STACK = "local"
 
 _MAKE = "make"
 _PROGRAM = "rucketctl"
-_WITHOUT_STACK = frozenset({"image", "tools"})
+_WITHOUT_STACK = frozenset({"image", "tools", "init"})
 _PRINTING_SHELL_CODE = frozenset({"credentials", "env"})
 
 
@@ -34,18 +35,31 @@ def command(name: str, stack: str | None = None, **options: str) -> str:
         options: Further options. `region="eu"` becomes `--region eu` or `REGION=eu`.
     """
     launcher = _launcher()
-    if launcher == _MAKE:
+    if launcher == _MAKE and name != "init":
         chosen = {} if stack in {None, DEFAULT_STACK} else {"stack": str(stack)}
         variables = [f"{key.upper()}={value}" for key, value in (chosen | options).items()]
         silent = ["-s"] if name in _PRINTING_SHELL_CODE else []
         return shlex.join([_MAKE, *silent, name, *variables])
-    if launcher == PLAIN_PULUMI and name not in {"up", "preview"}:
+    if launcher == _MAKE or (launcher == PLAIN_PULUMI and name not in {"up", "preview"}):
         launcher = _PROGRAM
     # `rucketctl` records the user's own spelling, which can be a path or absent.
     selected = os.environ.get(STACK_VARIABLE, stack) if launcher != PLAIN_PULUMI else stack
     chosen = {"stack": selected} if selected and name not in _WITHOUT_STACK else {}
     flags = [word for key, value in (chosen | options).items() for word in (f"--{key}", value)]
     return shlex.join([launcher, name, *flags])
+
+
+def program(name: str) -> str:
+    """Return how to type another program of this installation, such as `rucket` or `python`."""
+    return (
+        f".venv/bin/{name}" if uses_make() else shlex.quote(shell_name(scripts_directory() / name))
+    )
+
+
+def harness_command(name: str, package: str) -> str:
+    """Return how a test harness was started: `rucketctl NAME`, or `python -m PACKAGE`."""
+    launcher = os.environ.get(COMMAND_VARIABLE)
+    return shlex.join([launcher, name]) if launcher else f"python -m {package}"
 
 
 def _launcher() -> str:

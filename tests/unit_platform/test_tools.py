@@ -18,7 +18,13 @@ from rucket_platform.errors import ToolError
 from rucket_platform.tools.build_process import build_process
 from rucket_platform.tools.go_build import MODULES_DIRECTORY, build_from_modules
 from rucket_platform.tools.install import ensure_tools
-from rucket_platform.tools.pinned import EXECUTABLES, PULUMI_VERSION, release_platform
+from rucket_platform.tools.pinned import (
+    EXECUTABLES,
+    PULUMI_VERSION,
+    cache_directory,
+    release_platform,
+    set_name,
+)
 from rucket_platform.tools.progress import Progress
 from rucket_platform.tools.release import download_release
 from tests.marked_processes import mark, marked
@@ -115,24 +121,27 @@ def test_without_release_and_go_it_says_what_to_install() -> None:
     assert "official release skipped: http://127.0.0.1:1 can't be reached" in output.getvalue()
 
 
-def test_tools_of_the_pinned_version_on_path_are_used(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(
+    ("version", "is_used"),
+    [("v3.200.0", True), ("v3.300.1-alpha.1", True), ("v3.9.0", False), ("v4.0.0", False)],
+)
+def test_any_compatible_pulumi_on_path_wins_over_the_cached_one(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, version: str, *, is_used: bool
 ) -> None:
-    """Another version on PATH is passed over."""
-    directory = tmp_path / "bin"
-    directory.mkdir()
-    for name in EXECUTABLES:
-        (directory / name).write_text(f"#!/bin/sh\necho v{PULUMI_VERSION}\n")
-        (directory / name).chmod(0o755)
-    monkeypatch.setenv("PATH", f"{directory}:/usr/bin:/bin")
-    right = ensure_tools(progress()[0], releases_url="http://127.0.0.1:1")
+    """The directory need not be called `bin`: that of the official archive is not."""
+    on_path, cached = tmp_path / "pulumi", cache_directory() / set_name() / "bin"
+    for directory in (on_path, cached):
+        directory.mkdir(parents=True)
+        for name in EXECUTABLES:
+            (directory / name).write_text(f"#!/bin/sh\necho {version}\n")
+            (directory / name).chmod(0o755)
+    monkeypatch.setenv("PATH", str(on_path))
+    shown, output = progress()
 
-    (directory / "pulumi").write_text("#!/bin/sh\necho v1.0.0\n")
-    monkeypatch.setenv("PATH", str(directory))
+    tools = ensure_tools(shown, releases_url="http://127.0.0.1:1")
 
-    assert (right.directory, right.source) == (directory, "on PATH")
-    with pytest.raises(ToolError):
-        ensure_tools(progress()[0], releases_url="http://127.0.0.1:1")
+    assert tools.directory == (on_path if is_used else cached)
+    assert (f"its version is {version}" in output.getvalue()) is not is_used
 
 
 def test_a_failed_build_tells_what_go_said(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,4 +1,4 @@
-"""`python -m rucket_platform.stacks`: the commands of `make up`, `make status` and the like."""
+"""Deploy and operate a stack."""
 
 from __future__ import annotations
 
@@ -14,11 +14,19 @@ from rich.console import Console
 from rucket_platform.clients.health import answering
 from rucket_platform.errors import PlatformError, StackError
 from rucket_platform.hosts.rebooting import reboot
+from rucket_platform.invocation import (
+    COMMAND_VARIABLE,
+    DEFAULT_STACK,
+    STACK_VARIABLE,
+    command,
+    uses_make,
+)
 from rucket_platform.provider.endpoint import Fronts
 from rucket_platform.provider.host_node import HostNodeKind, host_plan
 from rucket_platform.provider.monitoring import Watching
 from rucket_platform.stacks.automation import Engine
 from rucket_platform.stacks.end_of_replication import require_one_that_stays, separate_regions
+from rucket_platform.stacks.login import without_secrets
 from rucket_platform.stacks.outputs import as_json, find_region, read_outputs, write_authority
 from rucket_platform.stacks.pasteable import exports_for, lines_for, lines_for_all
 from rucket_platform.stacks.replication import ask_regions, lines_for_separate, replication_table
@@ -37,11 +45,10 @@ from rucket_platform.stacks.upgrades import (
     unfinished_regions,
 )
 from rucket_platform.stacks.workspace import (
-    DEFAULT_STACK,
-    OVERRIDING_VARIABLES,
     Workspace,
     environment,
     open_workspace,
+    overriding_variables,
 )
 from rucket_platform.substrates.by_image import ByImage
 from rucket_platform.substrates.substrate import NodeStatus
@@ -65,6 +72,8 @@ class Commands:
         self._progress = Progress(Console(stderr=True))
         self._tools: ToolSet = ensure_tools(self._progress)
         self._engine = Engine(workspace, self._tools, self._progress)
+        if workspace.uses_login:
+            self._progress.say(f"using the Pulumi backend {without_secrets(workspace.backend_url)}")
 
     def up(self) -> int:
         """Deploy, and say how to use it."""
@@ -127,8 +136,8 @@ class Commands:
                 f"is left is a backup that was made before: docs/operations/backup.md"
             ) from error
         _print(
-            f"stack {self._workspace.stack} runs {before}; the next `up` deploys this checkout and "
-            f"its stack file"
+            f"stack {self._workspace.stack} runs {before}; the next `up` deploys the installed "
+            f"release and the stack file"
         )
         return 0
 
@@ -168,7 +177,8 @@ class Commands:
             urls += f" by {watching.tunnel}" if watching.tunnel else ""
             console.print(f"\nmonitoring {urls} {watching.status.value}", highlight=False)
         if certificates_due(resources):
-            console.print("\ncertificates have to be renewed within half a year: run `make up`")
+            up = command("up", self._workspace.stack)
+            console.print(f"\ncertificates have to be renewed within half a year: run `{up}`")
         deployment = read_outputs(self._engine.outputs())
         if deployment.replicates:
             console.print()
@@ -176,9 +186,8 @@ class Commands:
         self._tell_unfinished(deployment)
         return 0 if all(state is NodeStatus.RUNNING for state in states) else _EXIT_FAILED
 
-    def outputs(self) -> int:
+    def outputs(self, *, show_secrets: bool) -> int:
         """Print the outputs as one JSON object."""
-        show_secrets = os.environ.get("SHOW_SECRETS") == "1"
         deployment = read_outputs(self._engine.outputs())
         authority_file = write_authority(deployment, self._workspace.authority_file)
         shown = as_json(deployment, show_secrets=show_secrets, authority_file=authority_file)
@@ -186,9 +195,10 @@ class Commands:
         return 0
 
     def env(self) -> int:
-        """Print shell commands that make `pulumi`, typed in `infra/`, work on this stack."""
+        """Print shell commands that make `pulumi`, typed in the project, work on this stack."""
         self._engine.create_stack()
-        _print("unset " + " ".join(OVERRIDING_VARIABLES))
+        for name in overriding_variables(self._workspace):
+            _print(f"unset {name}")
         # Not what vouches for the nodes: the engine, which may ask AWS, would trust nothing else.
         for name, value in environment(self._workspace, self._tools).items():
             _print(f"export {name}={shlex.quote(value)}")
@@ -215,13 +225,17 @@ class Commands:
 def main(arguments: list[str] | None = None) -> int:
     """Run one command; 0 if it did what was asked."""
     options = _parser().parse_args(arguments)
+    if not uses_make():  # messages repeat the stack as the user spelled it
+        os.environ[STACK_VARIABLE] = options.stack or os.environ.get(STACK_VARIABLE, "")
     try:
         commands = Commands(open_workspace(options.stack))
+        if options.command == "outputs":
+            return commands.outputs(show_secrets=options.show_secrets)
         if options.command == "credentials":
             return commands.credentials(options.region, options.user)
         run = getattr(commands, options.command)
         return int(run())
-    except PlatformError as error:
+    except (PlatformError, OSError) as error:
         print(f"error: {error}", file=sys.stderr)  # noqa: T201 -- a command's output
         return _EXIT_FAILED
     except KeyboardInterrupt:
@@ -230,7 +244,10 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(prog="python -m rucket_platform.stacks", description=__doc__)
+    parser = argparse.ArgumentParser(
+        prog=os.environ.get(COMMAND_VARIABLE) or "python -m rucket_platform.stacks",
+        description=__doc__,
+    )
     commands = parser.add_subparsers(dest="command", required=True, metavar="COMMAND")
     described = {
         "up": "deploy the stack's topology, or heal it",
@@ -239,20 +256,31 @@ def _parser() -> argparse.ArgumentParser:
         "rollback": "have hosts and pods run the release before this one",
         "down": "destroy it; data is kept or removed as the stack file says",
         "status": "show the nodes as they are now",
-        "outputs": "print endpoints and credentials as JSON (SHOW_SECRETS=1 shows secrets)",
-        "env": "print what a shell needs for plain pulumi in infra/",
+        "outputs": "print endpoints and credentials as JSON",
+        "env": "print what a shell needs for plain pulumi in the project",
         "credentials": "print what a shell needs for S3 clients",
     }
     for name, description in described.items():
-        command = commands.add_parser(name, help=description, description=description)
-        command.add_argument("--stack", default=None, help=f"default: {DEFAULT_STACK}")
+        subparser = commands.add_parser(name, help=description, description=description)
+        subparser.add_argument(
+            "--stack",
+            metavar="NAME|FILE",
+            help=f"default: ${STACK_VARIABLE}, the project's only stack, or {DEFAULT_STACK}",
+        )
+        if name == "outputs":
+            subparser.add_argument(
+                "--show-secrets",
+                action="store_true",
+                default=os.environ.get("SHOW_SECRETS") == "1",
+                help="print secrets in clear text, as SHOW_SECRETS=1 does",
+            )
         if name == "credentials":
-            command.add_argument(
+            subparser.add_argument(
                 "--region",
                 default=None,
                 help="may be left out if there is one region or one endpoint for all",
             )
-            command.add_argument("--user", default=None, help="a declared user; default: root")
+            subparser.add_argument("--user", default=None, help="a declared user; default: root")
     return parser
 
 

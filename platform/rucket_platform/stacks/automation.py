@@ -1,4 +1,4 @@
-"""Runs the engine through the Automation API: the program in `infra/`, the stack of `make env`."""
+"""Runs the engine through the Automation API: one stack of one project."""
 
 from __future__ import annotations
 
@@ -8,18 +8,20 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+import yaml
 from pulumi import automation
 
 from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.errors import StackError
+from rucket_platform.invocation import command
 from rucket_platform.stacks.display import EngineDisplay, EngineLog
 from rucket_platform.stacks.recovery import break_stale_locks, drop_pending_operations
 from rucket_platform.stacks.stack_file import without_salt
 from rucket_platform.stacks.workspace import (
-    OVERRIDING_VARIABLES,
-    PROJECT,
     Workspace,
     environment,
+    missing_stack_file,
+    overriding_variables,
     prepare,
 )
 
@@ -31,7 +33,16 @@ if TYPE_CHECKING:
 
 # Nodes of a new region wait for each other, however few cores this machine has.
 _PARALLEL = 128
-_PROJECT_STUB = f"name: {PROJECT}\nruntime: python\n"
+
+
+class _PulumiAt(automation.PulumiCommand):
+    """A Pulumi executable in any directory. The SDK's class requires a directory named `bin`."""
+
+    def __init__(self, executable: Path) -> None:
+        with tempfile.TemporaryDirectory(prefix="rucket-pulumi-") as root:
+            (Path(root) / "bin").symlink_to(executable.parent)
+            super().__init__(root=root)
+        self.command = str(executable)
 
 
 class Engine:
@@ -41,7 +52,7 @@ class Engine:
         self._workspace = workspace
         self._progress = progress
         self._environment = dict(environment(workspace, tools))
-        self._command = automation.PulumiCommand(root=str(tools.directory.parent))
+        self._command = _PulumiAt(tools.pulumi)
         self._selected: automation.Stack | None = None
         # `up` ends with them, and asking again takes two more runs of the engine.
         self._outputs_of_up: automation.OutputMap | None = None
@@ -55,12 +66,18 @@ class Engine:
         prepare(self._workspace)
         if self._is_known():  # creating takes the lock, which a cut-off `up` may have left
             return
-        with tempfile.TemporaryDirectory(prefix="rucket-stack-") as directory:
-            (Path(directory) / "Pulumi.yaml").write_text(_PROJECT_STUB, encoding="utf-8")
-            # Where the state can't be looked into, a colleague may have created it.
+        workspace = self._workspace
+        if not workspace.stack_file.exists():
+            raise missing_stack_file(workspace)
+        with tempfile.TemporaryDirectory(prefix="rucket-stack-") as stub:
+            project = yaml.safe_dump({"name": workspace.project, "runtime": "python"})
+            (Path(stub) / "Pulumi.yaml").write_text(project, encoding="utf-8")
+            # Plain `pulumi` expects the encryption settings in the stack file of the project.
+            directory = str(workspace.infra) if workspace.uses_login else stub
+            # With a remote backend, a colleague may have created the stack in the meantime.
             with _translated(), suppress(automation.StackAlreadyExistsError):
                 automation.create_stack(
-                    self._workspace.stack, work_dir=directory, opts=self._options()
+                    workspace.qualified_stack, work_dir=directory, opts=self._options()
                 )
 
     def up(self) -> int:
@@ -92,7 +109,8 @@ class Engine:
         self.require_stack()
         found = self.last_outputs()
         if "regions" not in found:
-            raise StackError(f"nothing runs in stack {self._workspace.stack}; run `make up` first")
+            stack = self._workspace.stack
+            raise StackError(f"nothing runs in stack {stack}; run `{command('up', stack)}` first")
         return found
 
     def last_outputs(self) -> dict[str, Any]:
@@ -119,7 +137,7 @@ class Engine:
         if not self._is_known():
             raise StackError(
                 f"stack {self._workspace.stack} has not been brought up yet; run "
-                f"`make up STACK={self._workspace.stack}` first"
+                f"`{command('up', self._workspace.stack)}` first"
             )
 
     def _is_known(self) -> bool:
@@ -192,16 +210,18 @@ class Engine:
     def _select(self) -> automation.Stack:
         if self._selected is None:
             self._selected = automation.select_stack(
-                self._workspace.stack, work_dir=str(self._workspace.infra), opts=self._options()
+                self._workspace.qualified_stack,
+                work_dir=str(self._workspace.infra),
+                opts=self._options(),
             )
         return self._selected
 
     def _options(self) -> automation.LocalWorkspaceOptions:
-        for variable in OVERRIDING_VARIABLES:
+        for variable in overriding_variables(self._workspace):
             os.environ.pop(variable, None)
         return automation.LocalWorkspaceOptions(
             env_vars=self._environment,
-            pulumi_home=self._environment["PULUMI_HOME"],
+            pulumi_home=self._environment.get("PULUMI_HOME"),
             pulumi_command=self._command,
         )
 

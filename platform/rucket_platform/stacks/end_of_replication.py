@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 import yaml
 
 from rucket_platform.errors import StackError
+from rucket_platform.invocation import command
 from rucket_platform.provider.region_leaving import LOST_REGIONS, lost_regions
 from rucket_platform.settings_file.text_file import read_text
 
@@ -26,6 +27,8 @@ def separate_regions(stack_file: Path) -> frozenset[str] | None:
 
     None as well where the file is wrong: the engine says in which way.
     """
+    if not stack_file.exists():
+        return None
     try:
         topology = yaml.safe_load(read_text(stack_file))["config"]["rucket:topology"]
         if topology.get("replicate"):
@@ -51,5 +54,5 @@ def require_one_that_stays(deployment: DeploymentOutputs, separate: frozenset[st
             f"no region of this stack would stay, and nothing would have what is in "
             f"{', '.join(names)}: leave `replicate: true` and one of them in the stack file, run "
             f"`up`, and take them out then. Or give up what would be lost: "
-            f"{LOST_REGIONS}={shlex.quote(' '.join(names))} make up"
+            f"{LOST_REGIONS}={shlex.quote(' '.join(names))} {command('up')}"
         )

@@ -1,4 +1,4 @@
-"""Commands that work when pasted into a shell in the checkout.
+"""Commands that work when pasted into the user's shell.
 
 None of them shows a secret: the first puts the credentials into the shell's environment, where
 the others find them.
@@ -9,7 +9,7 @@ from __future__ import annotations
 import shlex
 from typing import TYPE_CHECKING
 
-from rucket_platform.stacks.workspace import DEFAULT_STACK
+from rucket_platform.invocation import command, program, uses_make
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -34,7 +34,8 @@ def lines_for(region: RegionOutputs, stack: str) -> list[str]:
     """List the lines that `up` prints for one region."""
     endpoint = region.endpoints[0]
     bucket = f"hello-{region.name}"
-    choice = "" if stack == DEFAULT_STACK else f" STACK={stack}"
+    sample = "README.md" if uses_make() else "/etc/os-release"
+    python = program("python")
     remote = (
         f":s3,provider=Other,env_auth=true,region={region.s3_region},endpoint='{endpoint}':{bucket}"
     )
@@ -52,11 +53,11 @@ def lines_for(region: RegionOutputs, stack: str) -> list[str]:
     ]
     return [
         title + f"\n{' ' * len(title)}".join(nodes),
-        f'  eval "$(make -s credentials{choice} REGION={region.name})"',
+        f'  eval "$({command("credentials", stack, region=region.name)})"',
         f"  aws --endpoint-url {endpoint} s3 mb s3://{bucket}",
-        f"  aws --endpoint-url {endpoint} s3 cp README.md s3://{bucket}/",
+        f"  aws --endpoint-url {endpoint} s3 cp {sample} s3://{bucket}/",
         f'  rclone {trusted}lsl "{remote}"',
-        f'  .venv/bin/python -c "{script}"',
+        f'  {python} -c "{script}"',
     ]
 
 

@@ -1,23 +1,27 @@
 """Makes a stack usable again after an engine was killed in the middle of its work.
 
 The file backend's lock names the process that holds it. Only a lock whose holder is dead is
-broken. Operations that the dead engine had begun are dropped from the state: repeating them is
-safe, because every resource takes over what an earlier attempt left.
+broken. Interrupted operations on Rucket's resources are dropped from the state. They are safe to
+repeat, because each resource adopts what an earlier attempt left. An interrupted creation of any
+other resource, such as an EC2 instance, stays in the state until the operator resolves it.
 """
 
 from __future__ import annotations
 
 import json
+import shlex
 import socket
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import psutil
 from pulumi import automation
 
 from rucket_platform.errors import StackError
+from rucket_platform.invocation import command
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
     from pathlib import Path
 
     from rucket_platform.stacks.workspace import Workspace
@@ -72,7 +76,11 @@ def break_stale_locks(workspace: Workspace) -> bool:
 
 
 def drop_pending_operations(workspace: Workspace, stack: automation.Stack) -> int:
-    """Forget operations that a dead engine had begun; return how many."""
+    """Drop the interrupted operations that are safe to repeat, and return their number.
+
+    Raises:
+        StackError: The creation of another provider's resource was interrupted.
+    """
     # Asking the engine takes a while, and nearly always there are none.
     if workspace.has_files:
         checkpoint = workspace.checkpoint.read_text(encoding="utf-8")
@@ -81,9 +89,32 @@ def drop_pending_operations(workspace: Workspace, stack: automation.Stack) -> in
     state = stack.export_stack()
     deployment = dict(state.deployment or {})
     pending = deployment.pop("pending_operations", None) or []
+    unresolved = [operation for operation in pending if _may_have_left_an_orphan(operation)]
+    if unresolved:
+        # Importing a state clears all its pending operations, so the state must stay as it is.
+        raise StackError(_how_to_resolve(workspace, unresolved))
     if pending:
         stack.import_stack(automation.Deployment(version=state.version, deployment=deployment))
     return len(pending)
+
+
+def _may_have_left_an_orphan(operation: Mapping[str, Any]) -> bool:
+    """Updates, deletions and reads concern resources that the state already records."""
+    kind = str(operation["resource"]["type"])
+    return operation["type"] == "creating" and not kind.startswith(("rucket:", "pulumi:providers:"))
+
+
+def _how_to_resolve(workspace: Workspace, operations: list[Mapping[str, Any]]) -> str:
+    urns = "".join(f"\n  {operation['resource']['urn']}" for operation in operations)
+    return (
+        f"an earlier run was interrupted while it created these resources:{urns}\n"
+        f"They may exist without being recorded in the state, so nothing was changed. Look for "
+        f"each resource at its provider, then run:\n"
+        f'  eval "$({command("env", workspace.stack)})"; cd {shlex.quote(str(workspace.infra))}\n'
+        f"  pulumi refresh --import-pending-creates URN --import-pending-creates ID"
+        f"   # for each resource that exists\n"
+        f"  pulumi refresh --clear-pending-creates   # when none of the remaining ones exists"
+    )
 
 
 def _is_engine(pid: int) -> bool:

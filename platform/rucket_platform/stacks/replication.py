@@ -9,9 +9,9 @@ from rich.table import Table
 
 from rucket_platform.clients.health import answering
 from rucket_platform.errors import AdminApiError, ServerUnreachable
+from rucket_platform.invocation import command, program
 from rucket_platform.stacks.region_admin import admin_of
 from rucket_platform.stacks.status import size_text
-from rucket_platform.stacks.workspace import DEFAULT_STACK
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -70,11 +70,10 @@ def replication_table(reports: tuple[RegionReport, ...]) -> Table:
 
 def lines_for_separate(reports: tuple[RegionReport, ...], stack: str) -> list[str]:
     """A line for each region that doesn't replicate yet, because it had data before it was told."""
-    choice = "" if stack == DEFAULT_STACK else f" STACK={stack}"
     return [
         f"{report.name} has data from before, and goes on by itself until you join it to the "
-        f'others: eval "$(make -s credentials{choice} REGION={report.name})" && '
-        f".venv/bin/rucket geo join -e {report.endpoint}"
+        f'others: eval "$({command("credentials", stack, region=report.name)})" && '
+        f"{program('rucket')} geo join -e {report.endpoint}"
         for report in reports
         if report.status is not None and not report.status.is_joined
     ]

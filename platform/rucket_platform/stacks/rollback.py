@@ -1,4 +1,4 @@
-"""What `make rollback` goes back to, by the state: an upgrade that failed leaves the outputs."""
+"""What a rollback goes back to, by the state: an upgrade that failed leaves the outputs."""
 
 from __future__ import annotations
 
@@ -40,6 +40,8 @@ def releases_before(resources: Sequence[Mapping[str, Any]], stack_file: Path) ->
 
 def _declared_image(stack_file: Path) -> str | None:
     """None as well where the file is wrong: the engine says in which way."""
+    if not stack_file.exists():
+        return None
     try:
         return str(yaml.safe_load(read_text(stack_file))["config"]["rucket:topology"]["image"])
     except (yaml.YAMLError, KeyError, TypeError):

@@ -2,7 +2,7 @@
 
 Whenever the engine reads a stack file it writes into it how secrets are encrypted: a salt that
 belongs to this machine's passphrase and means nothing elsewhere. The state holds it as well, and
-`make env` has the engine take it from there. A file with encrypted values keeps its salt.
+`rucketctl env` makes Pulumi read it from there. A file with encrypted values keeps its salt.
 """
 
 from __future__ import annotations
@@ -36,6 +36,9 @@ def without_salt(
     Raises:
         UnreadableFile: The stack file isn't text that the engine could read.
     """
+    if workspace.uses_login:  # plain `pulumi` needs the salt in the stack file
+        yield
+        return
     file = workspace.stack_file
     content, text = file.read_bytes(), read_text(file)
     try:

@@ -6,8 +6,8 @@ from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
 
 from rucket_platform.errors import AdminApiError, ServerUnreachable, StackError
+from rucket_platform.invocation import command
 from rucket_platform.stacks.region_admin import admin_of, admins_of_nodes
-from rucket_platform.stacks.workspace import DEFAULT_STACK
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -29,13 +29,12 @@ def line_for_unfinished(names: list[str], stack: str, *, has_rollback: bool) -> 
     Args:
         names: The regions.
         stack: Theirs.
-        has_rollback: Whether `make rollback` works on the stack.
+        has_rollback: Whether a rollback works on the stack.
     """
-    choice = "" if stack == DEFAULT_STACK else f" STACK={stack}"
-    back = f"`make rollback{choice}`" if has_rollback else "the release before"
+    back = f"`{command('rollback', stack)}`" if has_rollback else "the release before"
     return (
-        f"upgrade of {', '.join(names)} not finished: `make finish{choice}` once you are "
-        f"satisfied; until then {back} goes back"
+        f"upgrade of {', '.join(names)} not finished: `{command('finish', stack)}` once "
+        f"you are satisfied; until then {back} goes back"
     )
 
 
@@ -64,8 +63,8 @@ def _require_one_release(regions: Iterable[RegionOutputs]) -> None:
     behind = [name for name, versions in known.items() if min(versions) < newest]
     if behind:
         raise StackError(
-            f"nodes of {', '.join(behind)} run an earlier release: run `make up` first; no upgrade "
-            f"was finished"
+            f"nodes of {', '.join(behind)} run an earlier release: run `{command('up')}` first; "
+            f"no upgrade was finished"
         )
 
 

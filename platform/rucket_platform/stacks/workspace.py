@@ -1,30 +1,42 @@
-"""Where a stack's things lie, and the environment in which the engine works on it.
+"""A stack's files, its backend, and the environment in which Pulumi works on it.
 
 ```
-<state>/                          .rucket in the checkout, or RUCKET_STATE_DIR
+<state>/                          .rucket in the project, or RUCKET_STATE_DIR
 ├── pulumi/passphrase             0600, generated; encrypts the secrets in the state
-├── pulumi/state/                 the engine's file backend
-├── pulumi/home/                  the engine's own files (PULUMI_HOME)
-└── <stack>/<region>/…            what the substrate keeps
+├── pulumi/state/                 the private file backend
+├── pulumi/home/                  Pulumi's own files (PULUMI_HOME)
+├── pulumi/projects/<stack>/      the generated project of a standalone stack file
+└── <stack>/<region>/…            files of the substrate
 ```
 
-`make up` and a `pulumi up` typed by hand work in the same environment, so on the same stack.
+The backend is the first of these that applies:
 
-Colleagues who share a stack name another backend, and the file with their passphrase, by
-`RUCKET_BACKEND_URL` and `RUCKET_PASSPHRASE_FILE`.
+1. `RUCKET_BACKEND_URL`, with the passphrase in `RUCKET_PASSPHRASE_FILE`.
+2. The private file backend, if it already contains the stack.
+3. The backend that plain `pulumi` would use, with the user's own Pulumi settings. This does not
+   apply to a checkout or a standalone stack file, because their project name is not unique.
+4. The private file backend.
 """
 
 from __future__ import annotations
 
 import os
 import secrets
+import shutil
 import sys
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rucket_platform.errors import StackError
-from rucket_platform.resources import checkout
+from rucket_platform.installation import (
+    default_state_directory,
+    is_checkout_project,
+    scripts_directory,
+)
+from rucket_platform.stacks.location import PROJECT_VARIABLE, locate_stack, stack_files
+from rucket_platform.stacks.login import credentials_directory, has_login, selected_backend
+from rucket_platform.stacks.standalone import write_project
 from rucket_platform.substrates.node_files import write_private
 
 if TYPE_CHECKING:
@@ -33,13 +45,12 @@ if TYPE_CHECKING:
     from rucket_platform.tools.pinned import ToolSet
 
 PROJECT = "rucket"
-DEFAULT_STACK = "local"
 _PASSPHRASE_BYTES = 32
 
 
 @dataclass(frozen=True, slots=True)
 class Workspace:
-    """One stack of one checkout.
+    """One stack of one project.
 
     Attributes:
         infra: The Pulumi project.
@@ -48,6 +59,11 @@ class Workspace:
         shared_backend_url: Where the engine keeps its state, as `pulumi login` takes it; None for
             a directory in `state`.
         shared_passphrase_file: What encrypts the secrets in it; None for a file in `state`.
+        project: The name of the Pulumi project.
+        organization: The prefix of the stack's name in Pulumi Cloud, with its slash.
+        file: The stack file, if it is not `Pulumi.<stack>.yaml` in `infra`.
+        is_standalone: Whether the project in `infra` is generated for `file`.
+        uses_login: Whether Pulumi runs with the user's own backend, login and passphrase.
     """
 
     infra: Path
@@ -55,11 +71,21 @@ class Workspace:
     stack: str
     shared_backend_url: str | None = None
     shared_passphrase_file: Path | None = None
+    project: str = PROJECT
+    organization: str = ""
+    file: Path | None = None
+    is_standalone: bool = False
+    uses_login: bool = False
+
+    @property
+    def qualified_stack(self) -> str:
+        """The name by which Pulumi selects the stack."""
+        return self.organization + self.stack
 
     @property
     def stack_file(self) -> Path:
         """The stack's topology."""
-        return self.infra / f"Pulumi.{self.stack}.yaml"
+        return self.file or self.infra / f"Pulumi.{self.stack}.yaml"
 
     @property
     def backend_url(self) -> str:
@@ -68,8 +94,8 @@ class Workspace:
 
     @property
     def has_files(self) -> bool:
-        """Whether the engine keeps its state in a directory, which can be looked into."""
-        return self.backend_url.startswith("file://")
+        """Whether the state is in a directory whose checkpoint and locks Rucket may read."""
+        return self.backend_url.startswith("file://") and not self.uses_login
 
     @property
     def backend(self) -> Path:
@@ -86,12 +112,12 @@ class Workspace:
     @property
     def checkpoint(self) -> Path:
         """The engine's record of the stack; there is none before the first `up`."""
-        return self.backend / ".pulumi" / "stacks" / PROJECT / f"{self.stack}.json"
+        return self.backend / ".pulumi" / "stacks" / self.project / f"{self.stack}.json"
 
     @property
     def locks(self) -> Path:
         """Holds a file while the engine works on the stack."""
-        return self.backend / ".pulumi" / "locks" / "organization" / PROJECT / self.stack
+        return self.backend / ".pulumi" / "locks" / "organization" / self.project / self.stack
 
     @property
     def authority_file(self) -> Path:
@@ -105,28 +131,63 @@ class Workspace:
 
 
 def open_workspace(stack: str | None) -> Workspace:
-    """Find the workspace of this checkout.
+    """Return the workspace for a stack name, the path of a stack file, or the default stack.
 
     Raises:
-        StackError: There is no stack file of that name.
+        StackError: There is no such project or stack file.
     """
-    repository = checkout() or Path.cwd()
-    infra = Path(os.environ.get("RUCKET_INFRA_DIR") or repository / "infra").absolute()
-    state = Path(os.environ.get("RUCKET_STATE_DIR") or infra.parent / ".rucket").absolute()
+    location = locate_stack(stack)
+    directory = location.directory
+    default = default_state_directory(directory)
+    if (named := os.environ.get(PROJECT_VARIABLE)) and directory == Path(named).absolute():
+        default = directory.parent / ".rucket"
+    state = Path(os.environ.get("RUCKET_STATE_DIR") or default).absolute()
     passphrase_file = os.environ.get("RUCKET_PASSPHRASE_FILE")
+    project = location.project
     workspace = Workspace(
-        infra,
+        directory if project else state / "pulumi" / "projects" / location.name,
         state,
-        stack or DEFAULT_STACK,
+        location.name,
         os.environ.get("RUCKET_BACKEND_URL") or None,
         Path(passphrase_file).absolute() if passphrase_file else None,
+        project=str(project["name"]) if project else PROJECT,
+        organization=location.organization,
+        file=location.file,
+        is_standalone=project is None,
     )
+    if project and not _has_own_backend(workspace):
+        backend = selected_backend(project)
+        if backend is not None and not _is_exported_by_env(backend):
+            return replace(workspace, shared_backend_url=backend, uses_login=True)
     if not workspace.stack_file.exists():
-        known = sorted(path.name.split(".")[1] for path in infra.glob("Pulumi.*.yaml"))
-        raise StackError(
-            f"there is no {workspace.stack_file}; stacks are {', '.join(known) or '(none)'}"
-        )
+        raise missing_stack_file(workspace)
     return workspace
+
+
+def missing_stack_file(workspace: Workspace) -> StackError:
+    """Return the error for a stack that has no stack file, with the stacks that have one."""
+    known = ", ".join(stack_files(workspace.stack_file.parent)) or "(none)"
+    return StackError(f"there is no {workspace.stack_file}; stacks are {known}")
+
+
+def _has_own_backend(workspace: Workspace) -> bool:
+    return (
+        workspace.shared_backend_url is not None
+        or workspace.checkpoint.exists()
+        or _is_of_checkout(workspace)
+    )
+
+
+def _is_exported_by_env(backend: str) -> bool:
+    """Whether this is a private backend, which must not capture another project in the shell."""
+    home = os.environ.get("PULUMI_HOME")
+    return home is not None and backend == f"file://{Path(home).parent / 'state'}"
+
+
+def _is_of_checkout(workspace: Workspace) -> bool:
+    """Whether the project is `infra` or `infra/aws` of a checkout, or is named like them."""
+    places = (workspace.infra, workspace.infra.parent)
+    return bool(os.environ.get(PROJECT_VARIABLE)) or any(map(is_checkout_project, places))
 
 
 def prepare(workspace: Workspace) -> None:
@@ -138,7 +199,18 @@ def prepare(workspace: Workspace) -> None:
     directories = [workspace.state, workspace.state / "pulumi"]
     for directory in (*directories, *([workspace.backend] if workspace.has_files else [])):
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    if workspace.passphrase_file.exists():
+    ignore = workspace.state / ".gitignore"
+    if workspace.state.name == ".rucket" and not ignore.exists():
+        ignore.write_text("# This directory contains secrets and data.\n*\n", encoding="utf-8")
+    if workspace.is_standalone:
+        write_project(
+            workspace.infra,
+            workspace.project,
+            workspace.stack,
+            workspace.stack_file,
+            workspace.state,
+        )
+    if workspace.uses_login or workspace.passphrase_file.exists():
         return
     if workspace.shared_passphrase_file is not None:
         raise StackError(
@@ -155,23 +227,41 @@ def prepare(workspace: Workspace) -> None:
 
 
 def environment(workspace: Workspace, tools: ToolSet) -> Mapping[str, str]:
-    """List what the engine needs, to be laid over the caller's environment."""
-    path = [str(Path(sys.executable).parent), str(tools.directory)]
+    """Return the variables that Pulumi needs in addition to the caller's environment."""
+    path = list(dict.fromkeys([str(Path(sys.executable).parent), str(scripts_directory())]))
+    if shutil.which("pulumi") != str(tools.pulumi):
+        path.append(str(tools.directory))
     inherited = [part for part in os.environ.get("PATH", "").split(os.pathsep) if part not in path]
-    return {
+    variables = {
         "PATH": os.pathsep.join([*path, *inherited]),
-        "PULUMI_BACKEND_URL": workspace.backend_url,
-        "PULUMI_HOME": str(workspace.state / "pulumi" / "home"),
-        "PULUMI_CONFIG_PASSPHRASE_FILE": str(workspace.passphrase_file),
-        "PULUMI_STACK": workspace.stack,
+        "PULUMI_STACK": workspace.qualified_stack,
         "PULUMI_SKIP_UPDATE_CHECK": "true",
-        "PULUMI_DISABLE_AUTOMATIC_PLUGIN_ACQUISITION": "true",
-        # Secrets are opened by what the state says, so that the stack file need not say it.
-        "PULUMI_FALLBACK_TO_STATE_SECRETS_MANAGER": "true",
         "RUCKET_PYTHON": sys.executable,
-        "RUCKET_STATE_DIR": str(workspace.state),
     }
+    # If a shell kept this variable needlessly, the next project would share this one's data.
+    if _is_of_checkout(workspace) or os.environ.get("RUCKET_STATE_DIR"):
+        variables["RUCKET_STATE_DIR"] = str(workspace.state)
+    if workspace.uses_login:
+        if workspace.shared_passphrase_file is not None:
+            variables["PULUMI_CONFIG_PASSPHRASE_FILE"] = str(workspace.shared_passphrase_file)
+        return variables
+    home = workspace.state / "pulumi" / "home"
+    variables |= {
+        "PULUMI_BACKEND_URL": workspace.backend_url,
+        "PULUMI_HOME": str(home),
+        "PULUMI_CONFIG_PASSPHRASE_FILE": str(workspace.passphrase_file),
+        # The state records how secrets are encrypted, so the stack file does not have to.
+        "PULUMI_FALLBACK_TO_STATE_SECRETS_MANAGER": "true",
+    }
+    if _is_of_checkout(workspace):
+        variables["PULUMI_DISABLE_AUTOMATIC_PLUGIN_ACQUISITION"] = "true"
+    is_service = workspace.backend_url.startswith(("https://", "http://"))
+    if is_service and not has_login(home, workspace.backend_url):
+        variables["PULUMI_CREDENTIALS_PATH"] = str(credentials_directory())
+    return variables
 
 
-# These would win over what `environment` says.
-OVERRIDING_VARIABLES = ("PULUMI_CONFIG_PASSPHRASE", "PULUMI_ACCESS_TOKEN")
+def overriding_variables(workspace: Workspace) -> tuple[str, ...]:
+    """Return the variables to unset, because they would override those of `environment`."""
+    has_own_passphrase = workspace.uses_login and workspace.shared_passphrase_file is None
+    return () if has_own_passphrase else ("PULUMI_CONFIG_PASSPHRASE",)

@@ -30,7 +30,9 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     )
     which = group.add_mutually_exclusive_group()
     which.add_argument("--endpoint", metavar="URL", help="any S3 server")
-    which.add_argument("--stack", metavar="NAME", help="a stack that is up by `make up`")
+    which.add_argument(
+        "--stack", metavar="NAME|FILE", help="a deployed stack, by its name or its stack file"
+    )
     group.add_argument(
         "--users",
         metavar="FILE",

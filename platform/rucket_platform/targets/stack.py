@@ -1,4 +1,4 @@
-"""What `make up` brought up, as a target."""
+"""A deployed stack as a target."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from rucket_platform.clients.admin import AdminClient
 from rucket_platform.errors import ServerUnreachable, StackError
 from rucket_platform.faults.hosts import BreakableHost
 from rucket_platform.faults.pods import BreakablePod
+from rucket_platform.invocation import command
 from rucket_platform.provider.helm_release import HelmReleaseKind
 from rucket_platform.provider.host_check import HostCheckKind
 from rucket_platform.provider.host_node import HostNodeKind, host_plan
@@ -44,7 +45,8 @@ def stack_target(stack: str, region_name: str | None, progress: Progress) -> Tar
             raise
         raise StackError(
             f"{target.endpoint} is reached only inside of Kubernetes: name the URL of its ingress "
-            f"or load balancer as `kubernetes.endpoint` of region {region.name}, and run `make up`"
+            f"or load balancer as `kubernetes.endpoint` of region {region.name}, and run "
+            f"`{command('up', stack)}`"
         ) from error
 
 

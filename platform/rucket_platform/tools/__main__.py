@@ -1,26 +1,30 @@
-"""`python -m rucket_platform.tools`: install the pinned tools and say where they are."""
+"""Find a compatible Pulumi on PATH or install the pinned version, and print its path."""
 
 from __future__ import annotations
 
+import argparse
 import sys
+from pathlib import Path
 
 from rich.console import Console
 
 from rucket_platform.errors import PlatformError
+from rucket_platform.invocation import command
 from rucket_platform.tools.install import ensure_tools
 from rucket_platform.tools.pinned import EXECUTABLES
 from rucket_platform.tools.progress import Progress
 
 
-def main() -> int:
-    """Install; 1 if that failed."""
+def main(arguments: list[str] | None = None) -> int:
+    """Return 1 if Pulumi could not be installed."""
+    argparse.ArgumentParser(prog=command("tools"), description=__doc__).parse_args(arguments)
     try:
         tools = ensure_tools(Progress(Console(stderr=True)))
     except PlatformError as error:
         print(f"error: {error}", file=sys.stderr)  # noqa: T201 -- a command's output
         return 1
-    for name in EXECUTABLES:
-        print(tools.directory / name)  # noqa: T201 -- a command's output
+    for executable in filter(Path.exists, (tools.directory / name for name in EXECUTABLES)):
+        print(executable)  # noqa: T201 -- a command's output
     return 0
 
 

@@ -28,7 +28,7 @@ MODULES_DIRECTORY = resource("tools")
 _PARALLEL_COMPILERS = 2
 _ERROR_LINES = 15
 _INSTALL_GO = "building {what} needs Go 1.25 or newer: install it (https://go.dev/dl)"
-_OR_PULUMI = f", or put pulumi v{PULUMI_VERSION} on PATH (https://www.pulumi.com/docs/install)"
+_OR_PULUMI = ", or put a current Pulumi on PATH (https://www.pulumi.com/docs/install)"
 
 
 @dataclass(frozen=True, slots=True)

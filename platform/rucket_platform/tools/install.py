@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import fcntl
 import os
+import re
 import shutil
 import subprocess
 import tempfile
@@ -14,6 +15,7 @@ from typing import TYPE_CHECKING
 from rucket_platform.errors import ToolError
 from rucket_platform.tools.go_build import build_from_modules
 from rucket_platform.tools.pinned import (
+    OLDEST_PULUMI,
     PULUMI_VERSION,
     ToolSet,
     cache_directory,
@@ -40,11 +42,14 @@ def ensure_tools(progress: Progress, *, releases_url: str = RELEASES_URL) -> Too
     """
     cache = cache_directory()
     kept = cache / set_name() / "bin"
+    pulumi = shutil.which("pulumi")
+    if pulumi is not None and Path(pulumi).parent != kept:
+        problem = _incompatibility(Path(pulumi))
+        if problem is None:
+            return ToolSet(Path(pulumi).absolute().parent, "on PATH")
+        progress.say(f"not using {pulumi}: {problem}. Using Pulumi {PULUMI_VERSION} instead.")
     if is_complete(kept):
         return ToolSet(kept, "kept from last time")
-    found = _find_on_path()
-    if found is not None:
-        return found
     cache.mkdir(parents=True, exist_ok=True)
     with _exclusive(cache / "install.lock", progress):
         if is_complete(kept):
@@ -52,13 +57,11 @@ def ensure_tools(progress: Progress, *, releases_url: str = RELEASES_URL) -> Too
         return ToolSet(kept, _install(kept.parent, progress, releases_url))
 
 
-def _find_on_path() -> ToolSet | None:
-    pulumi = shutil.which("pulumi")
-    # The Automation API takes an installation, whose commands lie in its `bin`.
-    if pulumi is None or Path(pulumi).parent.name != "bin":
-        return None
-    if not is_complete(Path(pulumi).parent):
-        return None
+def _incompatibility(pulumi: Path) -> str | None:
+    """Return why Rucket cannot use this Pulumi, or None if it can."""
+    places = os.pathsep.join([str(pulumi.resolve().parent), os.environ.get("PATH", "")])
+    if shutil.which("pulumi-language-python", path=places) is None:
+        return "pulumi-language-python is neither beside it nor on PATH"
     try:
         answer = subprocess.run(
             [pulumi, "version"],
@@ -69,11 +72,14 @@ def _find_on_path() -> ToolSet | None:
             timeout=_VERSION_TIMEOUT_S,
             check=False,
         )
-    except (OSError, subprocess.TimeoutExpired):
-        return None
-    if answer.stdout.strip() != f"v{PULUMI_VERSION}":
-        return None
-    return ToolSet(Path(pulumi).parent, "on PATH")
+    except (OSError, subprocess.TimeoutExpired) as error:
+        return f"`pulumi version` failed ({error})"
+    version = re.fullmatch(r"v?(\d+)\.(\d+)\.\d+\S*", answer.stdout.strip())
+    major, minor = OLDEST_PULUMI
+    if version is None or int(version[1]) != major or int(version[2]) < minor:
+        found = answer.stdout.strip() or "unknown"
+        return f"its version is {found}, but Rucket needs {major}.{minor} or a later {major}.x"
+    return None
 
 
 def _install(destination: Path, progress: Progress, releases_url: str) -> str:

@@ -10,6 +10,9 @@ from pathlib import Path
 from rucket_platform.installation import user_cache
 
 PULUMI_VERSION = "3.259.0"
+"""The version that is installed if PATH has no compatible Pulumi."""
+OLDEST_PULUMI = (3, 200)
+"""The oldest version on PATH that is accepted. `pyproject.toml` has the same bound for the SDK."""
 # The newest language host in a module that the Go proxy serves; official releases carry their own.
 LANGUAGE_HOST_VERSION = "3.75.0"
 
@@ -23,7 +26,7 @@ class ToolSet:
     """Tools that are ready to use.
 
     Attributes:
-        directory: Holds every one of `EXECUTABLES`; belongs on PATH.
+        directory: Contains `pulumi`, and belongs on PATH.
         source: Where they came from, for people.
     """
 

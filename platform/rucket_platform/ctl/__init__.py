@@ -1,0 +1,1 @@
+"""The command `rucketctl`: create, deploy, operate and test Rucket without a checkout."""

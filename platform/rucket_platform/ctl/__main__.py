@@ -1,0 +1,117 @@
+"""Dispatches `rucketctl COMMAND` to the module that implements the command.
+
+Commands are imported on demand, so that `--help` and `path` work without the optional extras.
+"""
+
+from __future__ import annotations
+
+import argparse
+import importlib
+import os
+import sys
+from importlib.util import find_spec
+from pathlib import Path
+
+from rucket_platform.installation import shell_name
+from rucket_platform.invocation import COMMAND_VARIABLE
+from rucket_platform.resources import product_version, resource
+
+_EXIT_USAGE = 2
+_STACK_COMMANDS = {
+    "preview": "show what `up` would change",
+    "up": "deploy a stack, or repair it",
+    "status": "show the state of the nodes and of replication",
+    "outputs": "print endpoints and credentials as JSON",
+    "credentials": "print the environment variables for S3 clients",
+    "env": "print the environment variables for plain `pulumi`",
+    "rollback": "return to the release before an unfinished upgrade",
+    "finish": "finalize an upgrade, which rules out a rollback",
+    "reboot": "reboot the hosts one at a time",
+    "down": "remove a stack; the stack file decides whether data is kept",
+}
+_KITS = {"conformance": "conformance", "load": "loadtests", "chaos": "chaos"}
+_COMMANDS = {
+    "init": "create a Pulumi project from a template",
+    **_STACK_COMMANDS,
+    "image": "build the container image",
+    "tools": "find or install Pulumi, and print its path",
+    "path": "print the path of a packaged file, such as the Helm chart",
+    "conformance": "run Ceph's s3-tests against an endpoint or a stack",
+    "load": "run a load test against an endpoint or a stack",
+    "chaos": "inject faults under load, and check the results",
+}
+_PATHS = {
+    "chart": "chart",
+    "monitoring": "monitoring",
+    "unit": "systemd/rucket.service",
+    "lock": "locks/server.txt",
+    "expectations": "kits/conformance/expectations/d1.toml",
+    "thresholds": "kits/loadtests/thresholds",
+}
+
+
+def script() -> int:
+    """Run as the installed `rucketctl`, and record that name for messages."""
+    os.environ[COMMAND_VARIABLE] = shell_name(Path(sys.argv[0]).absolute())
+    return main()
+
+
+def main(arguments: list[str] | None = None) -> int:
+    """Run one command and return its exit code."""
+    words = sys.argv[1:] if arguments is None else arguments
+    name, rest = _parser().parse_args(words[:1] or ["--help"]).command, words[1:]
+    if name == "path":
+        return _print_path(rest)
+    extra, needed = ("kits", "locust") if name == "load" else ("platform", "pulumi")
+    if find_spec(needed) is None:
+        sys.stderr.write(
+            f"error: `rucketctl {name}` needs the extra `{extra}`. Repeat your `pip install` "
+            f"with rucket[{extra}] in place of rucket.\n"
+        )
+        return _EXIT_USAGE
+    if name == "init":
+        return _run("ctl.new_project", rest)
+    if name in _KITS:
+        _exec_kit(_KITS[name], rest)
+    if name in _STACK_COMMANDS:
+        return _run("stacks.__main__", words)
+    return _run(f"{name}.__main__", rest)
+
+
+def _run(module: str, arguments: list[str]) -> int:
+    return int(importlib.import_module(f"rucket_platform.{module}").main(arguments))
+
+
+def _exec_kit(package: str, arguments: list[str]) -> None:
+    """Replace this process with a test harness.
+
+    The harnesses have generic package names, so they are installed outside the import path. Only
+    their own processes see them, and they never import a namesake from the working directory.
+    """
+    path = os.pathsep.join(filter(None, (str(resource("kits")), os.environ.get("PYTHONPATH"))))
+    environment = {**os.environ, "PYTHONPATH": path, "PYTHONSAFEPATH": "1"}
+    os.execve(sys.executable, [sys.executable, "-m", package, *arguments], environment)
+
+
+def _print_path(arguments: list[str]) -> int:
+    parser = argparse.ArgumentParser(prog="rucketctl path", description=_COMMANDS["path"])
+    parser.add_argument("name", choices=list(_PATHS))
+    sys.stdout.write(f"{resource(_PATHS[parser.parse_args(arguments).name])}\n")
+    return 0
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(
+        prog="rucketctl",
+        description="Deploy, operate and test Rucket.",
+        epilog="Run `rucketctl COMMAND --help` for the options of a command.",
+    )
+    parser.add_argument("--version", action="version", version=f"rucketctl {product_version()}")
+    commands = parser.add_subparsers(dest="command", required=True, metavar="COMMAND")
+    for name, description in _COMMANDS.items():
+        commands.add_parser(name, help=description)
+    return parser
+
+
+if __name__ == "__main__":
+    sys.exit(main())

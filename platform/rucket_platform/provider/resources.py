@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 import pulumi
 
+from rucket_platform.provider.discovery import make_provider_discoverable
 from rucket_platform.provider.schema import PACKAGE
 
 if TYPE_CHECKING:
@@ -20,6 +21,7 @@ class _Resource(pulumi.CustomResource, Generic[Args]):
     """A resource that has the fields of its arguments, and as outputs those that it declares."""
 
     def __init__(self, name: str, args: Args, opts: pulumi.ResourceOptions) -> None:
+        make_provider_discoverable()
         kind = type(self)
         properties = dict.fromkeys(get_annotations(kind)) | _properties(args)
         super().__init__(f"rucket:platform:{kind.__name__}", name, properties, opts)
@@ -324,6 +326,7 @@ class RegionProvider(pulumi.ProviderResource):
     """Binds buckets, users and access keys to a region."""
 
     def __init__(self, name: str, args: RegionProviderArgs, opts: pulumi.ResourceOptions) -> None:
+        make_provider_discoverable()
         super().__init__(PACKAGE, name, _properties(args), opts)
 
 

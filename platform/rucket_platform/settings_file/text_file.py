@@ -47,6 +47,19 @@ def read_text(path: Path) -> str:
     return with_unix_lines(text)
 
 
+def check_stack_file_encoding(path: Path) -> None:
+    """Refuse a stack file that Pulumi would reject without naming the cause.
+
+    Raises:
+        UnreadableFile: The file is neither UTF-8 nor UTF-16 with a byte order mark.
+    """
+    read_text(path)
+    encoding = json.detect_encoding(path.read_bytes())
+    if encoding not in ("utf-8", "utf-8-sig", "utf-16"):
+        found = "UTF-32" if "32" in encoding else "UTF-16 without a byte order mark"
+        raise UnreadableFile(f"{path} is {found}, which Pulumi cannot read; save the file as UTF-8")
+
+
 def with_unix_lines(text: str) -> str:
     """The text as it is read back once it is written to a file."""
     return text.replace("\r\n", "\n").replace("\r", "\n")

@@ -12,7 +12,7 @@ import re
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-from rucket_platform.settings_file.text_file import read_text
+from rucket_platform.settings_file.text_file import check_stack_file_encoding, read_text
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -36,6 +36,8 @@ def without_salt(
     Raises:
         UnreadableFile: The stack file isn't text that the engine could read.
     """
+    if workspace.stack_file.exists():
+        check_stack_file_encoding(workspace.stack_file)
     if workspace.uses_login:  # plain `pulumi` needs the salt in the stack file
         yield
         return

@@ -1,14 +1,16 @@
-"""Delivers access logs: the lines that gateways have written become objects of the target buckets.
+"""Delivers the access log lines that gateways have spooled as objects in the target buckets.
 
 ::
 
-    gateways ──> spool: files of lines ──finished──> by bucket (and day) ──> PutObject ──> removed
+    gateways ──> spool files ──completed──> group by bucket (and day) ──> PutObject ──> delete file
 
-Each object is written as a client writes one, on behalf of S3's log delivery, which needs
-permission by the target's policy or ACL. These writes are in no log themselves, so that a bucket
-may keep its own. A log is delivered once, or twice if a crash or a full disk comes in between;
-lines without permission are dropped. Source: S3 User Guide, "Enabling Amazon S3 server access
-logging"; S3 API Reference, TargetObjectKeyFormat.
+Each object is written through the normal PUT path on behalf of the S3 log delivery service, which
+needs permission from the target's policy or ACL. These writes are not logged themselves, so a
+bucket can be its own target. A log is normally delivered once, but a crash or a full disk can cause
+a duplicate. Lines are dropped if permission is denied.
+
+Source: S3 User Guide, "Enabling Amazon S3 server access logging", and S3 API Reference,
+TargetObjectKeyFormat.
 """
 
 from __future__ import annotations
@@ -60,33 +62,33 @@ _LINE: Final = re.compile(
     rb"([!-~]+) ([!-~]+) \[((?:0[1-9]|[12]\d|3[01])/(?:%s)/[12]\d{3}):[ -~]+\n"
     % "|".join(MONTHS).encode()
 )
-"""Begins with owner, bucket and day."""
+"""Matches a log line and captures the owner, bucket and day."""
 
 _logger = logging.getLogger(__name__)
 
 
 class LogSpool(Protocol):
-    """The lines that gateways have written. All calls block."""
+    """The spool of log lines that gateways have written. All calls block."""
 
     def finished(self) -> Sequence[str]:
-        """The finished files, oldest first."""
+        """Returns the names of the completed files, oldest first."""
         ...
 
     def begun_ms(self, name: str) -> int:
-        """When the first line of one was written."""
+        """Returns the time at which a file's first line was written."""
         ...
 
     def read(self, name: str) -> bytes:
-        """The lines in one."""
+        """Returns the log lines in a file."""
         ...
 
     def remove(self, name: str) -> None:
-        """Gives one up."""
+        """Deletes a file."""
         ...
 
 
 class _Group(NamedTuple):
-    """Lines that go into one object; without a `day`, of all days."""
+    """Identifies the lines that go into the same object. An empty `day` covers all days."""
 
     owner_id: str
     bucket: str
@@ -94,16 +96,17 @@ class _Group(NamedTuple):
 
 
 class LogDelivery:
-    """Takes finished files of the spool, one after the other."""
+    """Delivers completed spool files in order."""
 
     def __init__(self, gateway: Gateway, spool: LogSpool, observer: AccessLogMetrics) -> None:
         self._gateway = gateway
         self._spool = spool
         self._observer = observer
-        self._done: defaultdict[str, set[_Group]] = defaultdict(set)  # of files not removed yet
+        # The groups already delivered from files that have not been deleted yet.
+        self._done: defaultdict[str, set[_Group]] = defaultdict(set)
 
     def job(self) -> Job:
-        """The steps, with their schedule."""
+        """Returns the access log delivery job."""
 
         async def deliver() -> Turn:
             await self.step()
@@ -112,10 +115,10 @@ class LogDelivery:
         return Job(name=JobName.ACCESS_LOGS, step=deliver, retry_s=_RETRY_S)
 
     async def step(self) -> None:
-        """Delivers the finished files.
+        """Delivers the completed files.
 
         Raises:
-            OperatingError: a file or object can't be read or written now; it will be tried again.
+            OperatingError: A file or object cannot be read or written. The step will be retried.
         """
         run_blocking = self._gateway.tasks.run_blocking
         names = await run_blocking(self._spool.finished)
@@ -133,7 +136,7 @@ class LogDelivery:
         self._observer.waits(0)
 
     def _merge(self, by_day: dict[_Group, list[bytes]]) -> dict[_Group, list[bytes]]:
-        """Puts days together where the bucket doesn't want them apart."""
+        """Merges the days of each bucket, unless the bucket partitions its logs by event time."""
         merged: defaultdict[_Group, list[bytes]] = defaultdict(list)
         for group, lines in by_day.items():
             _, enabled = self._gateway.index.read(partial(_find, name=group.bucket))
@@ -154,7 +157,7 @@ class LogDelivery:
 
         try:
             found = gateway.index.read(find)
-            if found is None:  # the bucket is gone, or has no log now
+            if found is None:  # The bucket was deleted, or logging was disabled.
                 self._observer.refused(len(lines))
                 return
             request, target, acl = found
@@ -182,7 +185,7 @@ class LogDelivery:
 
 
 def _group(content: bytes) -> dict[_Group, list[bytes]]:
-    """Lines by bucket and day. A line cut short by a power cut is left out."""
+    """Groups lines by bucket and day. A line truncated by a power failure is dropped."""
     groups: defaultdict[_Group, list[bytes]] = defaultdict(list)
     for line in content.splitlines(keepends=True):
         found = _LINE.fullmatch(line)
@@ -192,14 +195,14 @@ def _group(content: bytes) -> dict[_Group, list[bytes]]:
 
 
 class _Document(NoBody):
-    """A body that is there already."""
+    """A request body that is already in memory."""
 
     def __init__(self, content: bytes) -> None:
         self._content = content
         self.size_bytes = len(content)
 
     async def read(self) -> bytes:
-        """All of it, and then nothing."""
+        """Returns the whole body on the first call, and empty bytes afterwards."""
         content, self._content = self._content, b""
         return content
 
@@ -207,13 +210,15 @@ class _Document(NoBody):
 def _request_delivery(
     snapshot: Snapshot, gateway: Gateway, source: BucketInfo, enabled: LoggingEnabled, day: str
 ) -> tuple[S3Request, BucketInfo]:
-    """The request of S3's log delivery for a log, and its target bucket.
+    """Builds and authorizes the log delivery request. Returns the request and the target bucket.
 
     Args:
-        day: of the requests in it, as in its lines; only for names with a day.
+        day: The day of the logged requests, as formatted in the log lines. Used only for keys that
+            are partitioned by event time.
 
     Raises:
-        InvalidTargetBucketForLogging: as `find_target`, or it doesn't allow it.
+        InvalidTargetBucketForLogging: `find_target` rejects the target, or the target denies
+            access.
     """
     target = find_target(snapshot, source, enabled)
     account_id = account_id_of(gateway.settings, snapshot, source.owner_id)
@@ -226,7 +231,7 @@ def _request_delivery(
         requester=LOG_DELIVERY_SERVICE,
         body=NO_BODY,
         raw_path="",
-        scheme="https",  # it never leaves the server
+        scheme="https",  # The request never leaves the server.
         tls_version="TLSv1.3",
         host="",
         request_id="",

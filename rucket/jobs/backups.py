@@ -1,4 +1,4 @@
-"""Scheduled backups, made by the leader."""
+"""Scheduled backups, which run on the leader."""
 
 from __future__ import annotations
 
@@ -23,27 +23,27 @@ class Backups(Protocol):
     """The backups of this store."""
 
     async def newest_ms(self) -> int | None:
-        """The time that the newest complete one shows; None if there is none.
+        """Returns the time of the newest complete backup, or None if there is none.
 
         Raises:
-            OperatingError: the target can't be read.
+            OperatingError: The backup target cannot be read.
         """
         ...
 
     async def make(self) -> None:
-        """Makes a backup, and removes the oldest ones that are too many.
+        """Creates a backup and expires the backups that exceed the retention count.
 
         Raises:
-            OperatingError: it couldn't be made.
+            OperatingError: The backup failed.
         """
         ...
 
 
 class BackupSchedule:
-    """Makes a backup whenever one is due.
+    """Creates backups at a fixed interval.
 
     Args:
-        interval_s: from one backup to the next.
+        interval_s: The time between backups.
     """
 
     def __init__(
@@ -60,7 +60,7 @@ class BackupSchedule:
         self._failed_s = -math.inf
 
     def job(self) -> Job:
-        """The steps, with their schedule."""
+        """Returns the backup job."""
         retry_s = min(LOOK_S, self._interval_s)
         return Job(
             name=JobName.BACKUP,
@@ -72,21 +72,22 @@ class BackupSchedule:
         )
 
     def hurry(self) -> None:
-        """Has the next step make a backup, due or not."""
+        """Forces the next step to create a backup, even if none is due."""
         self._is_wanted = True
         self._failure_count = 0
 
     async def step(self) -> float:
-        """Makes a backup if one is due; returns how long there is nothing to do.
+        """Creates a backup if one is due, and returns the delay until the next step.
 
         Raises:
-            OperatingError: it couldn't be made.
+            OperatingError: The backup failed.
         """
         self._raise_during_backoff()
         try:
             newest_ms = await self._backups.newest_ms()
             if newest_ms is not None and not self._is_wanted:
-                # A backup from the future was dated by a wrong clock: the one made here counts.
+                # A backup dated in the future came from a wrong clock. Use this node's last backup
+                # instead.
                 age_s = (self._clock.wall_ms() - newest_ms) / _MS_PER_S
                 if age_s < 0:
                     age_s = self._clock.monotonic_s() - self._made_s

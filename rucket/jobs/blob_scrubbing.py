@@ -1,4 +1,4 @@
-"""Verifying blobs, a bounded number of bytes at a time. Blocks."""
+"""Verifies blobs in steps of bounded size. All calls block."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import IndexReader
 
 RANDOM_FROM_BYTE: Final = 2
-"""In the id of a blob, the bytes before it have its kind and device."""
+"""Offset of the random part of a blob ID. The preceding bytes hold the kind and the device."""
 
 BLOBS_PER_STEP: Final = 64
 BYTES_PER_STEP: Final = 8 * 1024 * 1024
@@ -33,7 +33,7 @@ _PIECE_SIZE_BYTES: Final = 1024 * 1024
 
 
 def first_blob_of(index: IndexReader, share: float) -> bytes:
-    """The place in the list of all blobs that has about this share of them before it. Blocks."""
+    """Returns the key below which roughly the fraction `share` of all blob IDs falls. Blocks."""
     prefixes: list[bytes] = []
     position: bytes | None = b""
     try:
@@ -44,7 +44,7 @@ def first_blob_of(index: IndexReader, share: float) -> bytes:
                 prefixes.append(rows[0][0][:RANDOM_FROM_BYTE])
                 position = prefix_end(prefixes[-1])
     except CorruptionError:
-        return b""  # it is found among the rows
+        return b""  # The row scrub reports this damage.
     if not prefixes or not share:
         return b""
     number, rest = divmod(share * len(prefixes), 1)
@@ -52,12 +52,13 @@ def first_blob_of(index: IndexReader, share: float) -> bytes:
 
 
 def scrub_blobs(index: IndexReader, blobs: BlobSource, cursor: ScrubCursor) -> Portion:
-    """Verifies some blobs, or a part of a large one, from the cursor on: first those from
-    `ScrubCursor.first_blob` on, and then the ones before it.
+    """Verifies the next few blobs, or part of a large blob, starting at the cursor.
+
+    The scan starts at `ScrubCursor.first_blob` and wraps around to cover the earlier blobs.
     """
     stop = cursor.first_blob if cursor.position < cursor.first_blob else None
     with index.snapshot() as snapshot:
-        # A damaged row is found among the rows; here it only ends or shortens the list.
+        # The row scrub reports damaged rows. Here, a damaged row only shortens the list.
         read = read_rows(snapshot, Table.BLOB_REFERENCES, cursor.position, stop, BLOBS_PER_STEP)
     portion = Portion(cursor)
     for key, _ in read.rows:
@@ -87,11 +88,11 @@ def scrub_blobs(index: IndexReader, blobs: BlobSource, cursor: ScrubCursor) -> P
 
 
 def verify_blob(reader: BlobReader, start: int, stop: int) -> None:
-    """Reads the bytes of a blob from `start` to `stop`, and with them every block's check.
+    """Reads a blob from `start` to `stop`, which verifies the checksum of every block.
 
     Raises:
-        CorruptionError: they aren't what was written.
-        DeviceError: they can't be read.
+        CorruptionError: The data is corrupt.
+        DeviceError: The data cannot be read.
     """
     for offset in range(start, stop, _PIECE_SIZE_BYTES):
         reader.read(offset, min(_PIECE_SIZE_BYTES, stop - offset))
@@ -100,14 +101,15 @@ def verify_blob(reader: BlobReader, start: int, stop: int) -> None:
 def _verify_some(
     index: IndexReader, blobs: BlobSource, blob_id: BlobId, offset: int, portion: Portion
 ) -> int | None:
-    """Verifies a blob from `offset` on, as far as this step goes.
+    """Verifies a blob from `offset`, up to the size limit of a step.
 
     Returns:
-        How far it came; None at the end, and where there is nothing more to read.
+        The offset at which to resume, or None if the blob is finished or cannot be read further.
     """
     seen = _read(blobs, blob_id, offset, portion)
     if seen.kind is FindingKind.BLOB_CORRUPT:
-        seen = _read(blobs, blob_id, offset, portion)  # a second look, before it is moved away
+        # Confirm the damage before quarantining the blob.
+        seen = _read(blobs, blob_id, offset, portion)
     if seen.kind is not None:
         if _is_referenced(index, blob_id):
             portion.findings.append(Finding(seen.kind, blob_id.hex(), seen.detail, blob_id))
@@ -119,7 +121,7 @@ def _verify_some(
 
 @dataclass(frozen=True, slots=True)
 class _Seen:
-    """The result of reading: the offset to go on from, or the damage."""
+    """The result of a read, which is either the offset at which to resume or the damage found."""
 
     stop: int | None = None
     kind: FindingKind | None = None
@@ -136,7 +138,7 @@ def _read(blobs: BlobSource, blob_id: BlobId, offset: int, portion: Portion) -> 
             portion.cost_bytes += stop - start
             verify_blob(reader, start, stop)
     except DeviceUnavailableError:
-        return _Seen()  # the loss of a device is reported once, not for each blob
+        return _Seen()  # A lost device is reported once, not per blob.
     except FileNotFoundError:
         return _Seen(kind=FindingKind.BLOB_MISSING, detail="there is no such blob")
     except CorruptionError as error:
@@ -148,7 +150,9 @@ def _read(blobs: BlobSource, blob_id: BlobId, offset: int, portion: Portion) -> 
 
 
 def _is_referenced(index: IndexReader, blob_id: BlobId) -> bool:
-    """Whether a fresh snapshot knows it. A row that can't be read is no reason to think it gone."""
+    """Returns whether a fresh snapshot references the blob. An unreadable row counts as a
+    reference.
+    """
     try:
         with index.snapshot() as snapshot:
             return reference_count(snapshot, blob_id) > 0

@@ -1,4 +1,4 @@
-"""Finds the objects that reference some blobs, without blocking the event loop."""
+"""Finds the objects that reference a set of blobs, without blocking the event loop."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 async def find_blob_users(
     index: IndexReader, tasks: Tasks, blob_ids: Collection[BlobId]
 ) -> dict[BlobId, list[BlobUser]]:
-    """The users of each blob, as `BlobUserSearch` finds them. Uses `index` on other threads."""
+    """Returns the objects that reference each blob. Runs `BlobUserSearch` in worker threads."""
     search = BlobUserSearch(index, blob_ids)
     while not search.is_complete:
         await tasks.run_blocking(search.look_on)

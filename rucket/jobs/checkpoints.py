@@ -1,12 +1,12 @@
-"""Making checkpoints of the index.
+"""The job that creates checkpoints of the index.
 
-A checkpoint is due when the log has grown, since the last one, by more than
-``storage.wal.checkpoint_log_bytes`` and by more than the size of the index: so checkpoints never
-write more than the log does.
+A checkpoint is due when the WAL has grown since the last checkpoint by more than both
+``storage.wal.checkpoint_log_bytes`` and the size of the index. Checkpoints therefore never write
+more data than the WAL does.
 
-It is one read transaction over all of the index, in a thread and on a connection of its own. That
-is the one exception from the rule that read transactions are short: nothing else shows the rows at
-one position.
+A checkpoint is a single read transaction over the whole index, on a dedicated thread and
+connection. It is the only exception to the rule that read transactions are short, because there is
+no other way to read all rows at the same position.
 """
 
 from __future__ import annotations
@@ -36,51 +36,51 @@ _logger = logging.getLogger(__name__)
 
 
 class Checkpoint(Protocol):
-    """A checkpoint that was made."""
+    """A completed checkpoint."""
 
     @property
     def position(self) -> int:
-        """The newest record of the log that it shows."""
+        """The newest WAL record that the checkpoint includes."""
         ...
 
     @property
     def row_count(self) -> int:
-        """The number of its rows."""
+        """The number of rows in the checkpoint."""
         ...
 
     @property
     def size_bytes(self) -> int:
-        """Its size."""
+        """The size of the checkpoint file."""
         ...
 
 
 class CheckpointKeeper(Protocol):
-    """Makes checkpoints, and keeps the newest. All calls block."""
+    """Creates checkpoints and retains the newest. All calls block."""
 
     def newest_position(self) -> int:
-        """The position of the newest checkpoint; 0 if there is none."""
+        """Returns the position of the newest checkpoint, or 0 if there is none."""
         ...
 
     def take(self) -> Checkpoint:
-        """Makes a checkpoint, durably.
+        """Creates a durable checkpoint.
 
         Raises:
-            OperatingError: it couldn't be made.
+            OperatingError: The checkpoint could not be created.
         """
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Checkpointing:
-    """Makes checkpoints when they are due.
+    """Creates checkpoints when they are due.
 
     Attributes:
-        log_bytes_min: the log has to have grown by so much.
-        index: the applied state of the log; for this use alone.
-        log_bytes_after: the size of the log after a record. Blocks.
-        index_size_bytes: how large the index is. Blocks.
-        commits: of the node, which syncs the log before each checkpoint: so the previous one shows
-            nothing that a power cut could take from the log.
+        log_bytes_min: Minimum WAL growth between checkpoints.
+        index: A dedicated index reader.
+        log_bytes_after: Returns the size of the WAL after a given record. Blocks.
+        index_size_bytes: Returns the size of the index. Blocks.
+        commits: Used to sync the WAL before each checkpoint, so that the previous checkpoint
+            contains nothing that a power failure could remove from the WAL.
     """
 
     log_bytes_min: int
@@ -94,7 +94,7 @@ class Checkpointing:
     observer: CheckpointMetrics
 
     def job(self, interval_s: float = _LOOK_INTERVAL_S) -> Job:
-        """The steps, with their schedule."""
+        """Returns the checkpoint job."""
         return Job(
             name=JobName.CHECKPOINTS,
             step=every(interval_s, self.step),
@@ -104,10 +104,10 @@ class Checkpointing:
         )
 
     async def step(self) -> int:
-        """Makes a checkpoint if one is due; says how many were made.
+        """Creates a checkpoint if one is due. Returns the number of checkpoints created.
 
         Raises:
-            OperatingError: it couldn't be made.
+            OperatingError: The checkpoint could not be created.
         """
         try:
             if not await self.tasks.run_blocking(self._is_due):

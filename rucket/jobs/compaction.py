@@ -1,8 +1,8 @@
-"""Compacting packed blobs at a bounded rate, for ever.
+"""The rate-limited background job that compacts packed blobs.
 
-A step does a bounded piece of work off the loop and says how many bytes it has read and written;
-the pause that follows it is the rate limit. When a pass over everything is complete, the next one
-begins after a rest.
+Each step performs a bounded amount of work in a worker thread and reports the bytes read and
+written. The pause after the step enforces the rate limit. After a complete pass, the job rests
+before it starts the next pass.
 """
 
 from __future__ import annotations
@@ -30,10 +30,10 @@ _ROWS_PER_SCAN: Final = 1000
 
 
 def named_blobs(index: IndexReader, prefix: bytes) -> Iterator[bytes]:
-    """The ids of referenced blobs that begin with `prefix`, in order. Blocks.
+    """Yields the referenced blob IDs that start with `prefix`, in order. Blocks.
 
     Raises:
-        CorruptionError: rows can't be read.
+        CorruptionError: Index rows cannot be read.
     """
     position = prefix
     while position:
@@ -45,15 +45,15 @@ def named_blobs(index: IndexReader, prefix: bytes) -> Iterator[bytes]:
 
 
 class OpenSegments(Protocol):
-    """The segments that are open for readers."""
+    """The segment files that are open for reading."""
 
     def close_removed(self) -> None:
-        """Closes removed segments, which take room while they are open. Blocks."""
+        """Closes removed segments, which occupy disk space while they are open. Blocks."""
         ...
 
 
 async def close_removed_segments(tasks: Tasks, device: int, segments: OpenSegments) -> NoReturn:
-    """Closes the removed segments of a device now and then, for ever."""
+    """Runs forever, periodically closing the removed segments of a device."""
     while True:
         await tasks.sleep(CLOSE_REMOVED_INTERVAL_S)
         with suppress(DeviceHangsError, OverloadedError):
@@ -64,27 +64,27 @@ class Compaction(Protocol):
     """Compacts the segments of a device."""
 
     def step(self) -> int:
-        """Does a bounded piece of work. Blocks.
+        """Performs a bounded amount of work. Blocks.
 
         Returns:
-            How many bytes it has read and written; 0 when a pass over all segments is complete.
+            The number of bytes read and written, or 0 when a pass over all segments is complete.
 
         Raises:
-            CorruptionError, DeviceError, StorageFullError: this pass can't go on.
-            FileNotFoundError: nor can it without the device, which isn't there any more.
+            CorruptionError, DeviceError, StorageFullError: The current pass cannot continue.
+            FileNotFoundError: The device has disappeared.
         """
         ...
 
 
 class PacedCompaction:
-    """The compactions of all devices, one after the other.
+    """Compacts all devices in turn, at a limited rate.
 
     Args:
-        tasks: where they run.
-        compactions: at least one.
-        bytes_per_s_max: the rate at which they read and write together.
-        rest_s: how long to rest after a pass.
-        throttle: the budget that they share with other jobs.
+        tasks: Runs the blocking steps.
+        compactions: The compaction of each device. Must not be empty.
+        bytes_per_s_max: Limit on the combined read and write rate.
+        rest_s: The pause after a pass.
+        throttle: The I/O budget shared with other jobs.
     """
 
     def __init__(
@@ -103,7 +103,7 @@ class PacedCompaction:
         self._current = 0
 
     def job(self, name: JobName, retry_s: float | None = None, *, yields: bool = False) -> Job:
-        """The steps, with their schedule. Damage on one device holds up no others.
+        """Returns the compaction job. Damage on a device does not block the other devices.
 
         Args:
             retry_s: the pause after a failed step. By default it is as short as `REST_S`,
@@ -118,14 +118,14 @@ class PacedCompaction:
         )
 
     async def step(self) -> float:
-        """Does a bounded piece of work.
+        """Performs a bounded amount of work.
 
         Returns:
-            How many seconds to wait before the next one.
+            The number of seconds to wait before the next step.
 
         Raises:
-            CorruptionError, DeviceError, StorageFullError: as `Compaction.step`. The next step goes
-                on with another device, where there is one.
+            CorruptionError, DeviceError, StorageFullError: See `Compaction.step`. The next step
+                continues with the next device.
         """
         size_bytes = 0
         try:

@@ -1,14 +1,15 @@
-"""Delivering events: changes in the log go to a sink, in order, at least once.
+"""Delivers events for the changes in the log to a sink, in order and at least once.
 
 ::
 
-    follower ──> commands that changed something ──> events ──> sink ──acknowledged──> follower
+    follower ──> effective commands ──> events ──> sink ──acknowledged──> follower
 
-The position moves after the sink has taken the events, so a crash or an election in between tells
-them again. A batch is told before the next one is read, so the events of a key come in the order in
-which they happened; one that comes again is known by its sequencer. While the sink is away, the log
-keeps undelivered events, up to a bound. A sink that is away for longer misses events, which is
-logged and counted.
+The position advances only after the sink has accepted the events, so a crash or leader election can
+cause redelivery. Each batch is delivered before the next is read, so the events of a key arrive in
+order. Consumers can detect duplicates by the sequencer.
+
+While the sink is unavailable, the log retains undelivered events up to a size limit. A longer
+outage loses events, and the loss is logged and counted.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
     from rucket.state.events import Event
 
 STREAM: Final = "events"
-"""The follower's name."""
+"""The name of the stream that stores the delivery position."""
 
 _RETRY_S_MIN: Final = 0.1
 _RETRY_S_MAX: Final = 30.0
@@ -46,10 +47,10 @@ class EventSink(Protocol):
     """The receiver of events."""
 
     def deliver(self, events: Sequence[Event]) -> None:
-        """Returns once the sink has taken the events, in order. Blocks.
+        """Delivers events in order and waits until the sink has accepted them. Blocks.
 
         Raises:
-            DeliveryFailedError: it has not, or maybe not.
+            DeliveryFailedError: The delivery failed or its outcome is unknown.
         """
         ...
 
@@ -58,9 +59,9 @@ class EventDelivery:
     """Delivers events to a sink.
 
     Args:
-        follower: of the log, called `STREAM`.
-        sink: is called in threads of `tasks`.
-        events_per_delivery_max: how many events the sink is given at once.
+        follower: The log follower for the stream `STREAM`.
+        sink: The receiver, which is called in the worker threads of `tasks`.
+        events_per_delivery_max: Maximum number of events per delivery.
     """
 
     def __init__(
@@ -80,7 +81,7 @@ class EventDelivery:
         self._events: deque[Event] = deque()
 
     def job(self, poll_interval_s: float, prepare: Callable[[], Awaitable[None]]) -> Job:
-        """The steps, with their schedule."""
+        """Returns the event delivery job."""
         return Job(
             name=JobName.EVENTS,
             step=while_found(poll_interval_s, self.step),
@@ -92,16 +93,16 @@ class EventDelivery:
         )
 
     async def step(self) -> int:
-        """Delivers the next few events, if there are any. In a cluster, the leader's job.
+        """Delivers the next batch of events, if any. In a cluster, this runs on the leader.
 
         Returns:
-            How many records of the log are done with; 0 where there is nothing new.
+            The number of log records processed, or 0 if there are no new records.
 
         Raises:
-            DeliveryFailedError: the sink is away; the next step gives it the same events again.
-            CorruptionError: the log or the index isn't what was written. Later events can't be
-                delivered before that is repaired.
-            OperatingError: the log can't be read now, or the position not be noted.
+            DeliveryFailedError: The sink is unavailable. The next step retries the same events.
+            CorruptionError: The log or the index is corrupt. Delivery is blocked until it is
+                repaired.
+            OperatingError: The log cannot be read, or the position cannot be recorded.
         """
         try:
             records = await self._follower.next()
@@ -125,7 +126,7 @@ class EventDelivery:
         return records.count
 
     def stand_by(self) -> None:
-        """Another node delivers."""
+        """Resets the state while another node is responsible for delivery."""
         self._follower.stand_by()
         self._observer.is_behind_by(0)
 
@@ -151,8 +152,9 @@ class EventDelivery:
 
 
 def end_of_events_job(gateway: Gateway) -> Job:
-    """Has the log no longer be kept for events once they are turned off. The nodes of a cluster get
-    new settings one after the other, so there it is done only after a while.
+    """Returns a job that stops retaining the log for events after events are disabled.
+
+    In a cluster, the job first waits, because new settings reach the nodes in a rolling restart.
     """
 
     async def end() -> int:

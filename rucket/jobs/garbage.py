@@ -1,17 +1,17 @@
-"""Garbage collection: removes garbage blobs, and orphan blobs.
+"""Garbage collection, which removes garbage blobs and orphan blobs.
 
-Garbage is a blob whose last reference went; `apply` has listed it. Once no reader needs the state
-before that (`rucket.service.open_readers`) its file is removed, then it is taken off the list; a
-crash in between only means that it is removed again. A reader that has it open reads on anyway; one
-that finds it gone looks at a fresh snapshot. A removed blob can't be made again, so that a row that
-doesn't look like garbage stops everything.
+A blob becomes garbage when its last reference is removed, and `apply` then adds it to the garbage
+list. Once no reader needs the earlier state (`rucket.service.open_readers`), the blob is deleted
+and then removed from the list. A crash in between only repeats the deletion. A reader that has the
+blob open can continue, and a reader that finds the blob missing retries with a fresh snapshot.
+Deletion is irreversible, so collection stops if a listed blob does not appear to be garbage.
 
-An orphan is a blob that the index does not know: its gateway died or got no response between the
-write and the commit, or this node missed its deletion. Each node searches its own devices and
-deletes only its own bytes. The age of a blob only selects candidates. The log decides whether a
+An orphan is a blob that the index does not know. Either its gateway died or got no response between
+the write and the commit, or this node missed the blob's deletion. Each node searches its own
+devices and deletes only local data. A blob's age only selects candidates. The log decides whether a
 candidate may be deleted (`rucket.state.rules.abandoned_blobs`), so a wrong clock cannot lose data.
-Before that, every row that could reference a candidate is read: a damaged index can be rebuilt, but
-a deleted blob cannot.
+Before that, every row that could reference a candidate is read, because a damaged index can be
+rebuilt but a deleted blob cannot.
 """
 
 from __future__ import annotations
@@ -41,14 +41,14 @@ if TYPE_CHECKING:
 
 _BATCH = 500
 _LISTED_BATCH = 4000
-"""To begin a list anew may take a look at all of a directory, or of a segment."""
+"""The batch is large because each listing may have to scan a whole directory or segment."""
 
 GARBAGE_INTERVAL_S = 2.0
 ORPHAN_INTERVAL_S = 60 * 60.0
 ORPHAN_RETRY_S = 60.0
 ORPHAN_AGE_MS_MIN = 60 * 60 * 1000
 CANDIDATES_MAX = 200_000
-"""About 30 MB."""
+"""Limits the candidate list to about 30 MB of memory."""
 
 _logger = logging.getLogger(__name__)
 
@@ -56,7 +56,7 @@ _logger = logging.getLogger(__name__)
 def garbage_job(
     collect: Callable[[], Awaitable[int]], interval_s: float = GARBAGE_INTERVAL_S
 ) -> Job:
-    """Removes garbage: `collect` is `GarbageCollector.step`, or nothing for now."""
+    """Returns the garbage collection job. `collect` runs `GarbageCollector.step` when permitted."""
     return Job(
         name=JobName.GARBAGE,
         step=while_found(interval_s, collect),
@@ -68,7 +68,7 @@ def garbage_job(
 
 
 def orphans_job(gateway: Gateway) -> Job:
-    """Removes the orphan blobs of this node."""
+    """Returns the job that removes this node's orphan blobs."""
     return Job(
         name=JobName.ORPHANS,
         step=while_found(ORPHAN_INTERVAL_S, partial(remove_orphans, gateway)),
@@ -79,15 +79,15 @@ def orphans_job(gateway: Gateway) -> Job:
 
 
 class GarbageCollector:
-    """Removes garbage that no reader can need, batch by batch.
+    """Removes garbage that no reader can need, in batches.
 
-    A pass goes through the list once, and removes blobs that died at or before its *horizon*: the
-    stamp of the index, or a lower read floor. Nothing is done while the horizon stays where it was
-    in the pass before: all remaining garbage died later.
+    Each pass scans the garbage list once and removes the blobs that became garbage at or before the
+    *horizon*. The horizon is the index's HLC timestamp or the lowest reader watermark, whichever is
+    lower. No pass starts until the horizon advances, because all remaining garbage is newer.
 
     Args:
-        lowest_floor_hlc: the lowest read floor of other processes, None if there is none
-            (`rucket.service.open_readers`). Blocks.
+        lowest_floor_hlc: Returns the lowest watermark of the other processes, or None if there is
+            none (`rucket.service.open_readers`). Blocks.
     """
 
     def __init__(self, gateway: Gateway, lowest_floor_hlc: Callable[[], int | None]) -> None:
@@ -97,14 +97,14 @@ class GarbageCollector:
         self._position: bytes | None = None  # None between passes
 
     async def step(self) -> int:
-        """Has the node list some blobs of leftovers, and removes one batch.
+        """Processes some deferred deletions and removes a batch of garbage.
 
         Returns:
-            How many blobs were removed, and 1 if something was listed; 0 when there is nothing to
-            do now.
+            The number of blobs removed, plus 1 if deferred deletions were processed. The result is
+                0 if there is nothing to do.
 
         Raises:
-            CorruptionError: a listed blob isn't garbage. Nothing was removed.
+            CorruptionError: A listed blob is not garbage. Nothing was removed.
         """
         listed = await clear_leftovers(self._gateway)
         return listed + await self._remove_batch()
@@ -120,7 +120,8 @@ class GarbageCollector:
         return 0
 
     async def _begin_pass(self) -> bool:
-        # The index first: a reader missing among the floors begins later, with a newer snapshot.
+        # Read the index first. A reader without a watermark yet starts later, with a newer
+        # snapshot.
         with self._gateway.index.snapshot() as snapshot:
             _, applied_hlc = applied_position(snapshot)
         floor_hlc = await self._gateway.tasks.run_blocking(self._lowest_floor_hlc)
@@ -146,8 +147,8 @@ class GarbageCollector:
 
 
 async def _remove(gateway: Gateway, permit: removal.Permit) -> int:
-    """Removes garbage, as far as its devices answer; says how many blobs that were."""
-    # A power cut must not bring back rows that need them.
+    """Removes garbage from the devices that respond. Returns the number of blobs removed."""
+    # A power failure must not restore rows that reference these blobs.
     await gateway.commits.sync()
     removed: list[BlobId] = []
     for device, on_device in permit.by_device(gateway.blobs.device_of).items():
@@ -165,16 +166,16 @@ async def _remove(gateway: Gateway, permit: removal.Permit) -> int:
 
 
 async def remove_orphans(gateway: Gateway, candidates_max: int = CANDIDATES_MAX) -> int:
-    """Scans this node's blobs once and deletes its bytes of the orphans.
+    """Scans this node's blobs once and deletes the local copies of orphans.
 
     Nothing is deleted before cluster version 4, because older nodes would accept a late commit.
 
     Args:
-        candidates_max: about so many blobs that may be orphans are kept in memory. All rows are
-            searched for them together; where there are more, they are searched again.
+        candidates_max: Approximate number of candidates to keep in memory. Each batch of candidates
+            needs a search of all rows.
 
     Returns:
-        How many blobs were removed.
+        The number of blobs removed.
     """
     with gateway.index.snapshot() as snapshot:
         if cluster_version(snapshot) < ABANDONS_BLOBS:
@@ -200,19 +201,19 @@ async def remove_orphans(gateway: Gateway, candidates_max: int = CANDIDATES_MAX)
 
 
 async def _catch_up(gateway: Gateway) -> None:
-    """Has the index of a node that was away show the blobs that others have named since."""
+    """Waits until the index has caught up, so that it includes references committed elsewhere."""
     if gateway.cluster is not None:
         await gateway.cluster.read_barrier()
 
 
 def _uncounted(gateway: Gateway, blob_ids: Sequence[BlobId]) -> list[BlobId]:
-    """The blobs that have no reference and aren't garbage, as far as the index counts."""
+    """Returns the blobs that have no reference count and are not on the garbage list."""
     with gateway.index.snapshot() as snapshot:
         return [blob_id for blob_id in blob_ids if removal.is_unknown(snapshot, blob_id)]
 
 
 async def _remove_unnamed(gateway: Gateway, blob_ids: Sequence[BlobId]) -> int:
-    """Removes the blobs that no row names; none where a row can't be read."""
+    """Removes the blobs that no row references. Removes nothing if any row is unreadable."""
     search = BlobUserSearch(gateway.index, blob_ids)
     while not search.is_complete:
         search.look_on()
@@ -231,7 +232,7 @@ async def _remove_unnamed(gateway: Gateway, blob_ids: Sequence[BlobId]) -> int:
         return 0
     removed = 0
     for start in range(0, len(blob_ids), _BATCH):
-        # The search takes its time: its result may be outdated.
+        # The search is slow, so its result may be outdated.
         batch = _uncounted(gateway, blob_ids[start : start + _BATCH])
         unnamed = [blob_id for blob_id in batch if blob_id not in search.users]
         if unnamed:
@@ -245,17 +246,16 @@ async def _abandon(gateway: Gateway, blob_ids: Sequence[BlobId]) -> int:
     outcome = committed(await gateway.commits.commit(command))
     with gateway.index.snapshot() as snapshot:
         permit = removal.permit_orphans(snapshot, blob_ids, outcome.hlc)
-    await gateway.commits.sync()  # a power cut must not undo what the snapshot showed
+    await gateway.commits.sync()  # A power failure must not undo the state in the snapshot.
     await gateway.tasks.run_blocking(removal.remove, gateway.blobs, permit)
     return len(permit.blob_ids)
 
 
 async def clear_leftovers(gateway: Gateway) -> int:
-    """Has the node remove some of the rows that commands have left
-    (`rucket.state.deferred_deletions`).
+    """Commits a batch of deferred deletions (`rucket.state.deferred_deletions`).
 
     Returns:
-        1 if there was, and may be more.
+        1 if any were processed, so that more may remain, and 0 otherwise.
     """
     with gateway.index.snapshot() as snapshot:
         if not snapshot.scan(Table.LEFTOVERS, b"", None, 1):

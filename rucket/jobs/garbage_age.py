@@ -28,7 +28,7 @@ _MS_PER_S: Final = 1000
 
 
 async def measure_garbage(gateway: Gateway) -> tuple[int, float]:
-    """The number of garbage blobs, and the age of the oldest in seconds (0 if there is none)."""
+    """Returns the number of garbage blobs and the age of the oldest in seconds (0 if none)."""
     count, position = 0, b""
     oldest_ms = now_ms = gateway.clock.wall_ms()
     while True:

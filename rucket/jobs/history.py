@@ -1,6 +1,4 @@
-"""Forgetting old history of replication between regions: conflicts, tombstones, and abandoned
-transfers of large versions.
-"""
+"""Expires old multi-region replication state: conflicts, tombstones and abandoned transfers."""
 
 from __future__ import annotations
 
@@ -28,17 +26,21 @@ if TYPE_CHECKING:
     from rucket.service.gateway import Gateway
 
 TOMBSTONE_MS_MIN: Final = 24 * 60 * 60 * 1000
-"""Changes on their way when the last region learned of a deletion have arrived by then."""
+"""Minimum tombstone age. Changes in flight when the last region learned of a delete arrive by
+then.
+"""
 
 _ABANDONED_AFTER_MS: Final = 7 * 24 * 60 * 60 * 1000
-"""A region that was away for longer sends all pieces again."""
+"""A region that is unreachable for longer must resend all pieces of a transfer."""
 
 _INTERVAL_S: Final = 60 * 60.0
 _ROWS_PER_STEP: Final = 1000
 
 
 def history_job(gateway: Gateway, conflict_ms: int, interval_s: float = _INTERVAL_S) -> Job:
-    """Forgets all of it; `conflict_ms` as in `forget_old_history`."""
+    """Returns the job that expires replication history. See `forget_old_history` for
+    `conflict_ms`.
+    """
 
     async def forget() -> int:
         abandoned = await forget_abandoned_uploads(gateway)
@@ -57,11 +59,12 @@ def history_job(gateway: Gateway, conflict_ms: int, interval_s: float = _INTERVA
 
 
 async def forget_old_history(gateway: Gateway, conflict_ms: int) -> int:
-    """Forgets conflicts that were kept long enough, and tombstones of versions that no region can
-    send any more; returns how many.
+    """Removes expired conflicts, and tombstones of versions that no region can still send.
+
+    Returns the number of rows removed.
 
     Args:
-        conflict_ms: how long a version that has lost is kept.
+        conflict_ms: How long the losing version of a conflict is kept.
     """
     now_ms = gateway.clock.wall_ms()
     with gateway.index.snapshot() as snapshot:
@@ -84,7 +87,7 @@ async def forget_old_history(gateway: Gateway, conflict_ms: int) -> int:
 
 
 async def _forget(gateway: Gateway, table: Table, when_noted: Callable[[bytes], int | None]) -> int:
-    """Forgets the rows of a table for which `when_noted` doesn't say None."""
+    """Removes the rows of a table for which `when_noted` returns a timestamp."""
     count = 0
     start = b""
     while True:
@@ -104,7 +107,7 @@ async def _forget(gateway: Gateway, table: Table, when_noted: Callable[[bytes], 
 
 
 async def forget_abandoned_uploads(gateway: Gateway) -> int:
-    """Aborts transfers of large versions that have stood still for long; returns how many."""
+    """Aborts long-stalled transfers of large versions and returns their number."""
     newest_ms = gateway.clock.wall_ms() - _ABANDONED_AFTER_MS
     prefix = bucket_prefix(TRANSFERS_ID)
     with gateway.index.snapshot() as snapshot:

@@ -1,14 +1,11 @@
-"""Bringing data keys under the active master key.
+"""Key rotation, which rewraps data keys with the active master key.
 
-::
+The job scans the object, version and upload tables in batches of 500 rows. For each data key that
+is wrapped with a previous master key, it commits a conditional `RewrapDataKey` command.
 
-    OBJECTS ── 500 rows ── 500 rows ── … ── UPLOADS ── … ── end: no row names a previous key
-                 └── under a previous key: RewrapDataKey, some at once; `apply` decides
-
-A row that is written meanwhile has the active key already: gateways never commit another
-(`ObjectEncryption`), and a server has the same keys from its start to its end. So one pass sees
-every row that matters. It needs no note of its progress: finished rows are passed over at the speed
-of a scan. No byte of an object is read or written. When it is complete, it survives a power cut.
+A single pass is sufficient. Gateways commit new rows only with the active key (`ObjectEncryption`),
+and a server's keys do not change while it runs. Progress is not persisted, because finished rows
+are skipped at scan speed. No object data is read or written. A completed rotation is durable.
 """
 
 from __future__ import annotations
@@ -49,18 +46,19 @@ _RETRY_S: Final = 1.0
 _WITH_RECORDS: Final = (Table.OBJECTS, Table.OBJECT_VERSIONS, Table.UPLOADS)
 _UNREADABLE: Final = (CorruptionError, EncryptionKeyError, UnknownFormatError)
 
-_NO_CONTENT: Final = CONTENT.encode(Content())  # where an object's bytes are doesn't matter
+# The location of the object data is irrelevant here.
+_NO_CONTENT: Final = CONTENT.encode(Content())
 _LOGGED_ERRORS_MAX: Final = 10
 
 _logger = logging.getLogger(__name__)
 
 
 class KeyRotation:
-    """One pass over all rows with an encryption record.
+    """A single pass over all rows that have an encryption record.
 
     Attributes:
-        rewrapped_count: how many data keys were brought under the active key.
-        unreadable_count: rows that may still name a previous key, or are damaged.
+        rewrapped_count: Number of data keys that were rewrapped with the active key.
+        unreadable_count: Number of damaged or unreadable rows, which may still use a previous key.
     """
 
     def __init__(self, gateway: Gateway, ring: KeyRing, observer: RotationMetrics) -> None:
@@ -75,17 +73,17 @@ class KeyRotation:
 
     @property
     def is_complete(self) -> bool:
-        """Whether every row has been seen."""
+        """Whether every row has been scanned."""
         return not self._tables
 
     def job(
         self, previous_key_ids: Collection[bytes], forget_keys: Callable[[Collection[bytes]], None]
     ) -> Job:
-        """The steps, until nothing is encrypted under a previous key.
+        """Returns a job that runs until no data key depends on a previous master key.
 
         Args:
-            previous_key_ids: of the master keys that nothing shall need afterwards.
-            forget_keys: takes them off the list of the keys in use. Blocks.
+            previous_key_ids: IDs of the master keys to retire.
+            forget_keys: Removes the given keys from the list of keys in use. Blocks.
         """
         names = ", ".join(key_id.hex() for key_id in previous_key_ids)
         _logger.info("key rotation: data keys under %s get the active master key", names)
@@ -123,14 +121,14 @@ class KeyRotation:
         )
 
     async def step(self) -> float:
-        """Looks at the next rows. If this raises, it may be repeated.
+        """Processes the next batch of rows. A failed step can safely be retried.
 
         Returns:
-            How long it took, in seconds: a pause of the same length leaves half of the node to
-            others.
+            The duration of the step in seconds. Pausing for as long limits the job to a 50% duty
+                cycle.
 
         Raises:
-            OperatingError: a command could not be committed, or it isn't known whether it was.
+            OperatingError: A commit failed or has an unknown outcome.
         """
         started_s = self._gateway.clock.monotonic_s()
         table = self._tables[0]
@@ -149,9 +147,9 @@ class KeyRotation:
         self.rewrapped_count += len(commands) - conflicted_count
         self._observer.looked_at(len(read.rows), len(commands) - conflicted_count)
         if conflicted_count:
-            return 0.0  # those rows have changed: they are looked at again, with all the others
+            return 0.0  # Some rows changed concurrently, so the whole batch is scanned again.
         if read.position is None and len(self._tables) == 1:
-            # When the previous key is gone, a power cut must not bring back rows that need it.
+            # Once the previous key is gone, a power failure must not restore rows that need it.
             await self._gateway.commits.sync()
         self.row_count += len(read.rows)
         self._note(errors)
@@ -167,7 +165,7 @@ class KeyRotation:
                 _logger.error("key rotation: %s", error)
 
     def _rewrap(self, table: Table, key: bytes, value: bytes) -> RewrapDataKey | None:
-        """The command that a row needs, if it needs one."""
+        """Returns the rewrap command for a row, or None if the row needs no change."""
         row = decode_row(table, key, value, _NO_CONTENT)
         upload_id = b""
         described = row.value
@@ -192,7 +190,9 @@ class KeyRotation:
         )
 
     async def _commit_all(self, commands: list[Record]) -> int:
-        """Commits them, some at once, so that they share a sync; how many had no effect."""
+        """Commits the commands concurrently so that they share syncs. Returns how many had no
+        effect.
+        """
         conflicted_count = 0
         commits, tasks = self._gateway.commits, self._gateway.tasks
         for start in range(0, len(commands), REWRAPS_IN_FLIGHT_MAX):

@@ -1,14 +1,15 @@
-"""Carries out lifecycle rules: expires objects, changes their storage class, and aborts incomplete
-uploads.
+"""Applies lifecycle rules: expiration, storage class transitions and aborting incomplete uploads.
 
-A pass goes over the versions of every bucket that has rules, key by key and newest first, as a
-listing does. Due actions use the commands of clients, each of which names its version: a newer
-object is never touched, and locks hold. Versions still to be replicated wait. An interrupted pass
-begins again; finished actions aren't due any more.
+A pass lists the versions of every bucket that has rules, key by key and newest first. Actions use
+the same commands as client requests and refer to a specific version, so a newer object is never
+affected and Object Lock is enforced. Versions that await replication are postponed. An interrupted
+pass starts over, and completed actions are then no longer due.
 
-Of several due actions on a version, permanent deletion comes first, then the coldest class, then a
-delete marker. `rucket.service.s3.lifecycle_rules` says when something is due.
-Source: S3 User Guide, "Managing your storage lifecycle", "How Amazon S3 handles conflicts in
+If several actions are due for a version, permanent deletion takes precedence, then the transition
+to the coldest class, then a delete marker. `rucket.service.s3.lifecycle_rules` computes the due
+dates.
+
+Source: S3 User Guide, "Managing your storage lifecycle" and "How Amazon S3 handles conflicts in
 lifecycle configurations".
 """
 
@@ -64,11 +65,12 @@ _logger = logging.getLogger(__name__)
 
 
 class LifecyclePass:
-    """A pass over all buckets with rules.
+    """A pass over all buckets that have lifecycle rules.
 
     Args:
-        day_ms: the length of a day; other ones than real days are for tests.
-        replicated_by: another region's report on its buckets' replication (`Greeting`).
+        day_ms: The length of a day. Only tests use a different value.
+        replicated_by: Returns another region's report on its bucket replication progress
+            (`Greeting`).
     """
 
     def __init__(
@@ -84,7 +86,7 @@ class LifecyclePass:
         self._day_ms = day_ms
 
     def job(self, interval_s: float) -> Job:
-        """Passes, with their schedule."""
+        """Returns the job that runs a pass every `interval_s` seconds."""
         return Job(
             name=JobName.LIFECYCLE,
             step=every(interval_s, self.run),
@@ -96,10 +98,10 @@ class LifecyclePass:
         )
 
     async def run(self) -> int:
-        """Carries out due actions; returns how many.
+        """Performs the actions that are due and returns their number.
 
         Raises:
-            OperatingError: an action could not be committed now; the rest waits for the next pass.
+            OperatingError: An action could not be committed. The rest waits for the next pass.
         """
         count = 0
         buckets = every_bucket(self._gateway)
@@ -114,17 +116,18 @@ class LifecyclePass:
 
     async def _look_at_versions(self, bucket: BucketInfo, rules: BucketRules) -> int:
         count = 0
-        # Where regions replicate, one removes versions for all; each moves its own bytes.
+        # Only the bucket's home region removes versions, but each region transitions its own data.
         may_remove = is_at_home(self._gateway.settings, bucket)
         query = VersionQuery(bucket.bucket_id)
-        before: ListedVersion | None = None  # the version listed last
+        before: ListedVersion | None = None  # The previously listed version.
         newer_noncurrent_count = 0
         while True:
             page = await list_versions(self._gateway, query)
             versions = [entry for entry in page.entries if isinstance(entry, ListedVersion)]
             following: list[ListedVersion | None] = [*versions[1:], None]
             if page.is_truncated:
-                # The last one waits for the next page, which says whether its key has more.
+                # Defer the last version to the next page, which shows whether its key has more
+                # versions.
                 following.pop()
             due: list[Coroutine[Any, Any, str]] = []
             for version, after in zip(versions, following, strict=False):
@@ -157,7 +160,7 @@ class LifecyclePass:
         *,
         may_remove: bool,
     ) -> list[Coroutine[Any, Any, str]]:
-        """The actions that are due of a version: a change of its class, its removal, or both."""
+        """Returns the actions that are due for a version: a transition, a removal, or both."""
         fitting = rules.about(version)
         removal = self._removal(bucket, fitting, version)
         storage_class = None
@@ -177,8 +180,9 @@ class LifecyclePass:
         return [self._act(bucket, version, storage_class, removal)]
 
     def _has_to_wait(self, bucket: BucketInfo, version: RankedVersion, *, goes: bool) -> bool:
-        """Whether the due action on a version has to wait for its replicas. Where another region
-        sends them, from bytes of its own, only a removal has to.
+        """Returns whether an action must wait until the version has been replicated.
+
+        If another region replicates the version from its own copy, only a removal must wait.
         """
         if REPLICATION not in bucket.configurations:
             return False
@@ -193,7 +197,7 @@ class LifecyclePass:
     def _removal(
         self, bucket: BucketInfo, fitting: Sequence[LifecycleRule], version: RankedVersion
     ) -> Callable[[], Coroutine[Any, Any, str]] | None:
-        """The removal that is due of a version; None for one that stays."""
+        """Returns the removal that is due for a version, or None if the version stays."""
         if version.metadata.is_delete_marker and version.noncurrent_since_ms is None:
             is_due = version.is_alone and any(self._marker_is_due(r, version) for r in fitting)
             return partial(self._remove, bucket, version, "marker_removed") if is_due else None
@@ -208,14 +212,16 @@ class LifecyclePass:
         return any(each <= self._now_ms() for each in self._expiration_ms(rule, version))
 
     def _expiration_ms(self, rule: LifecycleRule, version: RankedVersion) -> Sequence[int]:
-        """When a rule has a current version expire; nothing if it doesn't."""
+        """Returns the time at which a rule expires a current version, or an empty sequence if
+        never.
+        """
         expiration, made_ms = rule.expiration, physical_ms_of(version.metadata.hlc)
         if expiration is None:
             return ()
         return self._moments_ms(expiration.days, expiration.date, made_ms)
 
     def _marker_is_due(self, rule: LifecycleRule, version: RankedVersion) -> bool:
-        """A marker with nothing behind it goes by a rule of its own, or by age as an object."""
+        """Returns whether a lone delete marker expires, by ExpiredObjectDeleteMarker or by age."""
         expiration = rule.expiration
         return expiration is not None and (
             bool(expiration.expired_object_delete_marker) or self._expires(rule, version)
@@ -227,7 +233,7 @@ class LifecyclePass:
             return False
         kept = expiration.newer_noncurrent_versions or 0
         if not expiration.noncurrent_days and kept < 1:
-            return False  # it says neither how old they are to become nor how many stay
+            return False  # The rule specifies neither an age nor a number of versions to keep.
         if version.newer_noncurrent_count < kept:
             return False
         return self._is_due(expiration.noncurrent_days or 0, None, version.noncurrent_since_ms)
@@ -239,8 +245,8 @@ class LifecyclePass:
         version: RankedVersion,
         by_ms: int,
     ) -> str | None:
-        """The coldest class that the version was to change to by a moment; None if it stays in its
-        own.
+        """Returns the coldest class to which a transition is due by `by_ms`, or None if there is
+        none.
         """
         now_in, due = version.metadata.storage_class, list[str]()
         for rule in fitting:
@@ -263,7 +269,7 @@ class LifecyclePass:
                         transition.noncurrent_days or 0, None, version.noncurrent_since_ms
                     )
                 ]
-        # A rule may be from a time when there was an archive that isn't offered any more.
+        # A rule may refer to an archive class that is no longer offered.
         offered = (each for each in due if self._gateway.settings.offers(each))
         colder = (each for each in offered if may_cool(now_in, each))
         return max(colder, key=CLASSES_BY_COLDNESS.index, default=None)
@@ -272,7 +278,9 @@ class LifecyclePass:
         return any(each <= self._now_ms() for each in self._moments_ms(days, date, since_ms))
 
     def _moments_ms(self, days: int | None, date: str | None, since_ms: int) -> Sequence[int]:
-        """When something is due that a rule dates one way or the other; nothing if it doesn't."""
+        """Returns the due time given by `date` or `days`, or an empty sequence if neither is
+        set.
+        """
         if date is not None:
             moment_ms = parse_iso8601(date)
             return () if moment_ms is None else (moment_ms,)
@@ -282,7 +290,7 @@ class LifecyclePass:
         return self._gateway.clock.wall_ms()
 
     async def _carry_out(self, due: list[Coroutine[Any, Any, str]]) -> int:
-        """Carries out some actions at once, so that they share a sync of the log."""
+        """Runs actions concurrently, so that they share WAL syncs."""
         tasks, count = self._gateway.tasks, 0
         for start in range(0, len(due), ACTIONS_IN_FLIGHT_MAX):
             batch = [
@@ -294,9 +302,9 @@ class LifecyclePass:
                 try:
                     self._observer.acted(await task)
                     count += 1
-                except S3Error as error:  # it is locked, or has changed since
+                except S3Error as error:  # The version is locked or has changed.
                     _logger.debug("lifecycle: %s", error)
-                except CorruptionError as error:  # which keeps no other object waiting
+                except CorruptionError as error:  # Damage must not block other objects.
                     _logger.warning("a lifecycle rule can't be applied: %s", error)
                 except OperatingError as error:
                     failure = error
@@ -313,7 +321,7 @@ class LifecyclePass:
         storage_class: str | None,
         removal: Callable[[], Coroutine[Any, Any, str]] | None,
     ) -> str:
-        """Has a version change its class, and then go, as far as both are due."""
+        """Transitions a version and then removes it, to the extent that each action is due."""
         if storage_class is not None:
             action = await self._transition(bucket, version, storage_class)
             if removal is None:
@@ -323,7 +331,9 @@ class LifecyclePass:
         return await removal()
 
     async def _expire(self, bucket: BucketInfo, version: RankedVersion) -> str:
-        """As a client deletes it: where the bucket has versions, a delete marker hides it."""
+        """Expires a version like a client delete, which adds a delete marker in a versioned
+        bucket.
+        """
         if not bucket.versioning:
             return await self._remove(bucket, version, "expired")
         metadata = version.metadata
@@ -382,7 +392,7 @@ class LifecyclePass:
 
 
 def _stays_behind_marker(bucket: BucketInfo, version: RankedVersion) -> bool:
-    """Whether a version that expires stays, hidden by a delete marker."""
+    """Returns whether an expiring version is retained behind a delete marker."""
     metadata = version.metadata
     if version.noncurrent_since_ms is not None or metadata.is_delete_marker:
         return False

@@ -1,15 +1,12 @@
-"""Following the log, with a position that outlasts the process and moves with the leader.
+"""Follows the log from a position that survives restarts and leader changes.
 
-::
+A consumer calls `next` to get applied records, processes them, and calls `done`. The position is
+committed once per second, or after `RECORDS_UNNOTED_MAX` records.
 
-    noted position ──> log, up to what the index shows ──> `next` ──> worked on ──> `done`
-          ^                                                                          │
-          └────────── a command, once a second, or after `RECORDS_UNNOTED_MAX` <─────┘
-
-The position is a stream in the index (`rucket.state.rules.stream_rules`): every node of a cluster
-knows it, and a new leader goes on from there. Each record is worked on at least once, and in the
-order of the log: records since the last note are worked on again after a crash or an election. The
-log is kept from the position on, up to a bound (`rucket.store.log_cursors`).
+The position is stored as a stream in the index (`rucket.state.rules.stream_rules`), so every node
+knows it and a new leader resumes from there. Records are processed in log order and at least once.
+After a crash or an election, the records since the last committed position are processed again. The
+log is retained from the position onwards, up to a size limit (`rucket.store.log_cursors`).
 """
 
 from __future__ import annotations
@@ -41,7 +38,7 @@ if TYPE_CHECKING:
 RECORDS_UNNOTED_MAX: Final = 1000
 
 NOTED_FROM_VERSION: Final = 3
-"""The cluster version from which on no release looks for a position in a file."""
+"""The first cluster version in which no release reads the position from a file."""
 
 _READ_SIZE_BYTES_MAX: Final = 256 * 1024
 _NOTE_INTERVAL_S: Final = 1.0
@@ -50,35 +47,37 @@ _logger = logging.getLogger(__name__)
 
 
 class CursorFile(Protocol):
-    """Positions that earlier releases kept in a file of the node (`rucket.store.log_cursors`). All
-    calls block.
+    """Positions that earlier releases stored in local files (`rucket.store.log_cursors`).
+
+    All calls block.
     """
 
     def load(self, name: str) -> int | None:
-        """The last record that the consumer is done with; None where there is no file.
+        """Returns the last record that the consumer has processed, or None if there is no file.
 
         Raises:
-            CorruptionError: the file is damaged.
+            CorruptionError: The file is damaged.
         """
         ...
 
     def save(self, name: str, position: int) -> None:
-        """Moves the position. Durable on return.
+        """Updates the position. Durable on return.
 
         Raises:
-            StorageFullError, DeviceError: it can't be written; the file stays as it was.
+            StorageFullError, DeviceError: The file cannot be written and is left unchanged.
         """
         ...
 
     def remove(self, name: str) -> None:
-        """Removes the file; harmless where there is none. Durable on return."""
+        """Removes the file, if it exists. Durable on return."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class FollowerPorts:
-    """The ports of a follower. `index` and `log` are for this use alone: they are read in threads
-    of `tasks`.
+    """The dependencies of a follower.
+
+    `index` and `log` must be dedicated readers, because they are used in the threads of `tasks`.
     """
 
     index: IndexReader
@@ -91,14 +90,14 @@ class FollowerPorts:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Records:
-    """Some records of the log.
+    """A batch of log records.
 
     Attributes:
-        entries: the records that changed something, in order.
-        count: how many the log has there.
-        end: the position behind them.
-        is_news: whether there is anything else than positions of streams: a follower that noted its
-            position for each such note would never come to an end.
+        entries: The records that had an effect, in order.
+        count: The total number of records in the batch.
+        end: The position after the batch.
+        is_news: Whether the batch contains anything besides stream positions. Committing a position
+            in response to a position would loop forever.
     """
 
     entries: Sequence[LogEntry]
@@ -108,13 +107,13 @@ class Records:
 
 
 class LogFollower:
-    """Follows the log, on one node at a time.
+    """Follows the log. Only a single node runs a given follower at a time.
 
     Args:
-        name: of the stream that keeps the position.
+        name: The name of the stream that stores the position.
 
     Attributes:
-        behind_count: how many records were still to be read at the last look.
+        behind_count: The number of unread records at the last check.
     """
 
     def __init__(self, name: str, ports: FollowerPorts) -> None:
@@ -130,22 +129,23 @@ class LogFollower:
         self._file: CursorFile | None = None
 
     async def next(self) -> Records | None:
-        """The next records; None where there are none yet. The same ones again until they are
-        `done`, unless another node has led meanwhile. A new follower begins with the records from
-        now on.
+        """Returns the next batch of records, or None if there are no new records.
+
+        The same batch is returned until `done` is called, unless another node has been the leader
+        in the meantime. A new follower starts at the current end of the log.
 
         Raises:
-            LogPositionLostError: the next records are gone. Raised once: the next call goes on
-                with the first record that there is.
-            CorruptionError: the log or the index can't be read.
-            OperatingError: the position can't be noted now.
+            LogPositionLostError: The next records have been truncated. This is raised once, and the
+                next call continues with the oldest available record.
+            CorruptionError: The log or the index cannot be read.
+            OperatingError: The position cannot be committed.
         """
         run_blocking = self._ports.tasks.run_blocking
         if not self._is_current:
             await self._commit(None)
             self._is_current = True
         noted, applied = await run_blocking(self._look)
-        if noted is None or noted != self._noted:  # another node has led, or this one begins
+        if noted is None or noted != self._noted:  # First call, or the leader has changed.
             self._noted, self._records, self._unnoted_count = noted, None, 0
             self._done = noted or applied
         if noted is None:
@@ -163,14 +163,16 @@ class LogFollower:
         return self._records
 
     def stand_by(self) -> None:
-        """Another node leads. Before this one goes on, its index has to show the noted position."""
+        """Marks the position as stale while another node leads, forcing a refresh before
+        resuming.
+        """
         self._is_current = False
 
     async def done(self) -> None:
-        """Moves the position behind the records of `next`.
+        """Advances the position past the batch that `next` returned.
 
         Raises:
-            OperatingError: the position can't be noted now. The follower goes on all the same.
+            OperatingError: The position cannot be committed. The follower still advances.
         """
         assert self._records is not None, "there was something to do"
         records, self._records = self._records, None
@@ -180,15 +182,18 @@ class LogFollower:
         await self._note_in_time()
 
     async def take_along(self, cursors: CursorFile, *, keeps_file: bool = False) -> None:
-        """Goes on where a file of this node says, if there is one: an earlier release kept the
-        position there. To be called on every node of a cluster, as only the first one may have it.
+        """Migrates the position from a local file written by an earlier release, if there is such a
+        file.
+
+        Call this on every node of a cluster, because only the first node may have the file.
 
         Args:
-            keeps_file: whether that release may be used again. Then the position stays in the file
-                as well, and the file counts: that release may have moved it since.
+            keeps_file: Whether a rollback to that release is still possible. If so, the file is
+                kept up to date and takes precedence, because the older release may have advanced
+                it.
 
         Raises:
-            OperatingError: the file can't be read, or the position not be noted.
+            OperatingError: The file cannot be read, or the position cannot be committed.
         """
         run_blocking = self._ports.tasks.run_blocking
         self._file = cursors if keeps_file else None
@@ -207,7 +212,7 @@ class LogFollower:
             await run_blocking(cursors.remove, self._name)
 
     def _look(self) -> tuple[StreamPosition | None, StreamPosition]:
-        """The noted position, and up to where there are records."""
+        """Returns the committed stream position and the index's applied position."""
         with self._ports.index.snapshot() as snapshot:
             return (
                 stream_position(snapshot, self._name),
@@ -216,7 +221,7 @@ class LogFollower:
 
     def _read(self, done: StreamPosition, applied: StreamPosition) -> Records:
         after, last = done.sequence_number, applied.sequence_number
-        if last < after:  # the log has lost its end, and goes on from there
+        if last < after:  # The log has lost its tail and reuses the numbers.
             raise LogPositionLostError(after, last + 1)
         first_known = first_kept(last, IDLE_COUNT_MIN)
         if after + 1 < first_known:
@@ -233,7 +238,7 @@ class LogFollower:
         )
 
     async def _note_in_time(self) -> None:
-        """Notes the position, unless it was noted just now or nothing has happened since."""
+        """Commits the position, unless it was committed recently or has not changed."""
         is_time = self._ports.clock.monotonic_s() - self._noted_at_s >= _NOTE_INTERVAL_S
         if self._unnoted_count >= RECORDS_UNNOTED_MAX or (self._unnoted_count and is_time):
             await self._note(self._done, only_advances=True)
@@ -245,23 +250,23 @@ class LogFollower:
         self._noted_at_s = self._ports.clock.monotonic_s()
         if self._file is not None:
             save, number = self._file.save, position.sequence_number
-            with suppress(OperatingError):  # the earlier release would begin a little before
+            with suppress(OperatingError):  # After a rollback, a few records would be repeated.
                 await self._ports.tasks.run_blocking(save, self._name, number)
 
     async def _commit(
         self, position: StreamPosition | None, *, only_advances: bool = False
     ) -> None:
-        """Notes a position, or nothing. The index then shows all that was noted before."""
+        """Commits a position, or a no-op. Either way, the index then has all earlier positions."""
         commit_id = self._ports.random.token_bytes(ID_SIZE_BYTES)
         command = NoteStream(commit_id, self._name, position, only_advances=only_advances)
         committed(await self._ports.commits.commit(command))
 
 
 async def end_stream(name: str, index: IndexReader, commits: Commits, random: Random) -> None:
-    """Has the log no longer be kept for a follower that is no more.
+    """Ends the stream of a follower that no longer exists, so that the log can be truncated.
 
     Raises:
-        OperatingError: that can't be noted now.
+        OperatingError: The command cannot be committed.
     """
     with index.snapshot() as snapshot:
         position = stream_position(snapshot, name)

@@ -35,12 +35,12 @@ _logger = logging.getLogger(__name__)
 
 
 class MissedDeletions:
-    """Follows the log on one node of a cluster.
+    """Follows the log on a cluster node and repeats its garbage deletions locally.
 
     Args:
-        log: this node's log, for this job alone.
-        peers: returns the other nodes.
-        is_current: whether this node has recently passed a read barrier.
+        log: A dedicated reader of this node's log.
+        peers: Returns the other nodes.
+        is_current: Returns whether this node has recently passed a read barrier.
     """
 
     def __init__(
@@ -57,7 +57,7 @@ class MissedDeletions:
         self._position = 0
 
     def job(self) -> Job:
-        """The job for the runner."""
+        """Returns the job that repeats missed deletions."""
         return Job(
             name=JobName.MISSED_DELETIONS, step=self.step, unit="records", retry_s=INTERVAL_S
         )
@@ -81,7 +81,7 @@ class MissedDeletions:
         return Turn(INTERVAL_S if self._position == applied else _STEP_PAUSE_S, len(entries))
 
     def _read(self, applied: int) -> Sequence[LogEntry]:
-        """The next committed records, if any are available. Blocks."""
+        """Reads the next committed records, if any are available. Blocks."""
         while self._position < applied:
             try:
                 return self._log.read(self._position, applied, _STEP_SIZE_BYTES)
@@ -92,5 +92,5 @@ class MissedDeletions:
                 try:
                     return peer.log(self._position)
                 except DeviceError:
-                    continue  # it is unreachable, or does not have the records
+                    continue  # The peer is unreachable or does not have the records.
         return ()

@@ -1,16 +1,16 @@
 """Re-encoding: rewrites blobs whose erasure coding no longer matches the nodes of the cluster.
 
-::
+The job handles blobs that are too wide for the nodes and, once the cluster is stable, blobs that
+are too narrow. It scans all rows and does the following for each affected extent:
 
-    blobs that are too wide for the nodes ─────────────────┐
-    blobs that are too narrow, once the cluster is stable ─┴─> scan all rows; for each such extent:
-        copy it like a new object ── wait until the copy is as redundant as the original
-        ── commit MoveExtent, which applies only if the row is unchanged ── the original is garbage
+1. Copy the extent like a new object.
+2. Wait until the copy is as redundant as the original.
+3. Commit `MoveExtent`, which applies only if the row is unchanged. The original becomes garbage.
 
-The bytes stay the same, encrypted or not, and so does all metadata. Rows that share a blob share
-its copy. Each extent is committed separately, so a restart or a new leader repeats almost no work.
-Checks become less frequent over time. The early checks find blobs that were being written during
-the change, and the later checks retry unreadable blobs.
+The data, whether encrypted or not, and all metadata stay the same. Rows that share a blob also
+share its copy. Each extent is committed separately, so a restart or a new leader repeats almost no
+work. Checks become less frequent over time. The early checks find blobs that were being written
+during the change, and the later checks retry unreadable blobs.
 """
 
 from __future__ import annotations
@@ -52,10 +52,10 @@ if TYPE_CHECKING:
 
 LOOK_S_MIN: Final = 30.0
 LOOK_S_MAX: Final = 60 * 60.0
-"""From one look to the next, which is twice as far each time."""
+"""Upper limit of the interval between checks, which doubles after each check."""
 
 SPREAD_S_MAX: Final = 60.0
-"""The time that nodes have to take a copy."""
+"""How long to wait for the nodes to store a copy."""
 
 RETRY_S: Final = 10.0
 _UNREADABLE: Final = (CorruptionError, UnknownFormatError)
@@ -71,31 +71,32 @@ _logger = logging.getLogger(__name__)
 
 
 class Fit(Protocol):
-    """The nodes of the cluster, and the fragments that they can keep."""
+    """Checks the stripe layout of blobs against the nodes of the cluster."""
 
     @property
     def prefix(self) -> bytes:
-        """The prefix of the ids of all blobs in fragments."""
+        """The ID prefix of all erasure-coded blobs."""
         ...
 
     @property
     def nodes(self) -> object:
-        """The nodes of the cluster; equal as long as they are the same."""
+        """A value that compares equal as long as the cluster has the same nodes."""
         ...
 
     def is_too_wide(self, blob_id: bytes) -> bool:
-        """Whether a blob has too many fragments for the nodes or their failure domains."""
+        """Returns whether a blob has too many fragments for the nodes or their failure domains."""
         ...
 
     def is_as_safe(self, blob_id: BlobId, other_id: BlobId) -> bool:
-        """Whether as many nodes may be lost now before a blob is as before another one is, or as
-        many as it can ever bear. Blocks.
+        """Returns whether a blob now tolerates as many node failures as `other_id`. Blocks.
+
+        The result is also True if the blob has reached its own maximum redundancy.
         """
         ...
 
 
 class Widening(Protocol):
-    """Decides when blobs are re-encoded in more fragments, and which blobs."""
+    """Decides when to re-encode blobs with more fragments, and which blobs."""
 
     def stable_period(self) -> object | None:
         """Identifies the current period of stability, or is None while widening must wait.
@@ -114,7 +115,7 @@ class Widening(Protocol):
 
 
 class _Place(NamedTuple):
-    """A run of a blob that is to be written anew, and the row that names it."""
+    """An extent that needs re-encoding, and the row that references it."""
 
     table: Table
     row_key: bytes
@@ -123,12 +124,12 @@ class _Place(NamedTuple):
 
 
 class Refitting:
-    """Re-encodes the blobs of a cluster, in steps, on its leader.
+    """Re-encodes the blobs of a cluster in steps. Runs on the leader.
 
     Args:
-        bytes_per_s_max: of copying.
-        throttle: the budget shared with other jobs.
-        widening: None if blobs are never widened.
+        bytes_per_s_max: The rate limit for copying.
+        throttle: The I/O budget shared with other jobs.
+        widening: The widening policy, or None if blobs are never widened.
     """
 
     def __init__(
@@ -158,7 +159,7 @@ class Refitting:
         self._next_s = float("-inf")
 
     def job(self) -> Job:
-        """The steps, with their schedule."""
+        """Returns the re-encoding job."""
         return Job(
             name=JobName.RE_ENCODING,
             step=paced(self.step),
@@ -170,19 +171,19 @@ class Refitting:
         )
 
     def forget(self) -> None:
-        """Another node leads."""
+        """Discards the scan state while another node is the leader."""
         self._places, self._nodes, self._widening_period = None, None, None
         self._tell(0)
 
     async def step(self) -> float:
-        """Does a bounded piece of work, or writes one blob anew.
+        """Performs a bounded amount of scanning, or re-encodes a single blob.
 
         Returns:
-            How many seconds to wait before the next step.
+            The number of seconds to wait before the next step.
 
         Raises:
-            OperatingError: a blob can't be read, written or committed now. The next step goes on
-                behind it.
+            OperatingError: A blob cannot be read, written or committed. The next step skips the
+                blob.
         """
         if self._nodes != self._fit.nodes:
             self._nodes, self._places = self._fit.nodes, None
@@ -203,10 +204,11 @@ class Refitting:
         except StopIteration:
             self._places = None
             self._is_widening = self._is_widening and self._has_skipped
-            if self._has_changed:  # more may have come meanwhile
+            if self._has_changed:  # More work may have appeared during the scan.
                 self._next_s = float("-inf")
             return 0.0
-        if place is None:  # a pause of the same length leaves half of the process to others
+        # Pausing for as long as the step took limits the job to a 50% duty cycle.
+        if place is None:
             return self._gateway.clock.monotonic_s() - started_s
         # If an exception interrupts the work on this place, a later scan tries it again.
         had_skipped, self._has_skipped = self._has_skipped, True
@@ -233,7 +235,7 @@ class Refitting:
         return self._is_widening and self._is_too_narrow(extent)
 
     async def _look(self) -> None:
-        """Counts the backlog."""
+        """Counts the blobs that are too wide, and starts a scan if there is work to do."""
         count = 0
         blob_ids = named_blobs(self._gateway.index, self._fit.prefix)
         for number, blob_id in enumerate(blob_ids, 1):
@@ -253,10 +255,12 @@ class Refitting:
         self._left_count = left_count
         self._observer.is_unfit(left_count)
 
-    # --- finding it
+    # --- Scanning
 
     def _find_places(self) -> Iterator[_Place | None]:
-        """The places of all such blobs; None now and then, to let others have their turn."""
+        """Yields all extents that need re-encoding. Yields None periodically so that other tasks
+        can run.
+        """
         for table in (Table.OBJECTS, Table.OBJECT_VERSIONS, Table.CONFLICTS):
             yield from self._search(table, b"", None)
         position: bytes | None = b""
@@ -275,7 +279,7 @@ class Refitting:
     def _search(
         self, table: Table, start: bytes, stop: bytes | None, storage_class: str = ""
     ) -> Iterator[_Place | None]:
-        """The places in some rows. Damaged rows are left to the scrubber."""
+        """Yields the affected extents in a range of rows. Damaged rows are left to the scrubber."""
         position: bytes | None = start
         while position is not None:
             found: list[_Place] = []
@@ -296,7 +300,9 @@ class Refitting:
             yield None
 
     def _is_there(self, place: _Place) -> bool:
-        """Whether the row names the blob still: others may have had their turn for long."""
+        """Returns whether the row still references the extent, because the scan result may be
+        stale.
+        """
         with self._gateway.index.snapshot() as snapshot:
             value = snapshot.get(place.table, place.row_key)
             if value is None:
@@ -304,7 +310,7 @@ class Refitting:
             row = _readable(snapshot, place.table, place.row_key, value)
             return row is not None and place.extent in extents_of(row)
 
-    # --- writing it
+    # --- Rewriting
 
     async def _refit(self, place: _Place) -> None:
         known = self._copies.get(place.extent)
@@ -339,7 +345,7 @@ class Refitting:
             self._note(place, moved)
 
     async def _copy(self, place: _Place) -> Extent:
-        """A copy on so many nodes that the blob isn't needed any more."""
+        """Copies an extent and waits until the copy is redundant enough to replace the original."""
         gateway = self._gateway
         moved = await copy_extent(gateway, place.extent, place.storage_class, self._pause_after)
         try:
@@ -379,7 +385,9 @@ class Refitting:
         )
 
     def _note(self, place: _Place, moved: Extent) -> None:
-        """Notes that one row less names a blob. The other rows get the same copy."""
+        """Records that a row has moved to the copy, and keeps the copy for other rows that share
+        the blob.
+        """
         with self._gateway.index.snapshot() as snapshot:
             is_needed = reference_count(snapshot, place.extent.blob_id) > 0
         if not is_needed:
@@ -399,7 +407,7 @@ def _readable(snapshot: Snapshot, table: Table, key: bytes, value: bytes) -> Dec
 
 
 def _class_of(row: DecodedRow) -> str:
-    """The storage class of a version's bytes."""
+    """Returns the storage class of a version's data."""
     described = row.value.metadata if isinstance(row.value, Conflict) else row.value
     assert isinstance(described, ObjectMetadata), "parts don't say it"
     return described.storage_class

@@ -1,18 +1,16 @@
-"""The stream to another region: every change here is sent there, at least once.
+"""The replication stream that sends every local change to another region at least once.
 
-::
+The stream reads the applied log records after its position and deduplicates the changed rows. It
+sends the current state of those rows in batches. Once the other region has stored a batch durably,
+the position advances. The position is committed every second, so that a new leader can resume.
 
-    position ──> log, as far as the index shows ──> changes, each once ──> how they are now
-        ^                                                                       │ batch
-        └── noted every second, for the next leader    <── taken, durable <─────┘
-                                                   WANTED ──> sent in pieces, beside the stream
-                                                   AHEAD, unreachable, refused ──> again, for ever
+If the response is WANTED, the version's data is sent in pieces in the background. If the response
+is AHEAD, or the region is unreachable or refuses, the stream retries indefinitely.
 
-Where the log doesn't reach back to the position, or there is none yet, a full sync runs beside that
-(`rucket.service.geo.full_sync`). A position never passes a change that hasn't arrived.
-
-The exception is an entity whose kind the other region's cluster version does not know. It is
-withheld, and all entities are sent once that version has risen.
+If there is no position yet or the log has been truncated past it, a full sync runs concurrently
+(`rucket.service.geo.full_sync`). The position never passes a change that has not arrived. The
+exception is an entity whose kind the other region's cluster version does not know. Such an entity
+is withheld, and all entities are sent once that version has been raised.
 """
 
 from __future__ import annotations
@@ -90,11 +88,12 @@ _logger = logging.getLogger(__name__)
 
 
 class StreamPorts(msgspec.Struct, frozen=True):
-    """The ports of a stream.
+    """The dependencies of a stream.
 
     Attributes:
-        tasks: with threads of their own: the other region may be slow.
-        index, log, outgoing: for this stream alone: they block, in one thread at a time.
+        tasks: A task runner with dedicated threads, because the other region may be slow.
+        index, log, outgoing: Dedicated to this stream. They block and are used by one thread at a
+            time.
     """
 
     gateway: Gateway
@@ -107,7 +106,7 @@ class StreamPorts(msgspec.Struct, frozen=True):
 
 
 class _AheadError(Exception):
-    """The other region's clock is behind this one's."""
+    """The other region's clock is behind the local clock."""
 
     def __init__(self, ahead_ms: int) -> None:
         super().__init__()
@@ -115,12 +114,12 @@ class _AheadError(Exception):
 
 
 class RegionStream:
-    """Sends changes to one other region.
+    """Sends changes to another region.
 
     Attributes:
-        name: of the stream, as its position is noted.
-        told_lag_at_s: see `WatchedStream`.
-        replicated: the other region's report on its buckets' replication (`Greeting`).
+        name: The stream name under which the position is stored.
+        told_lag_at_s: See `WatchedStream`.
+        replicated: The other region's report on its bucket replication progress (`Greeting`).
     """
 
     def __init__(self, ports: StreamPorts) -> None:
@@ -150,7 +149,7 @@ class RegionStream:
         self._delay_s = _RETRY_DELAY_S_MIN
 
     def job(self) -> Job:
-        """The steps, once this region has joined the others, with their schedule."""
+        """Returns the replication job, which starts sending once this region has joined."""
         has_joined = False
 
         async def tell() -> Turn:
@@ -169,10 +168,10 @@ class RegionStream:
         )
 
     async def step(self) -> float:
-        """Sends the next changes, and returns how long to wait for more.
+        """Sends the next changes and returns the delay until the next step.
 
         Raises:
-            OperatingError: this region can't be read or written now.
+            OperatingError: The local region cannot be read or written at the moment.
         """
         try:
             if self._position is None:
@@ -196,18 +195,18 @@ class RegionStream:
         return pause_s
 
     def forget(self) -> None:
-        """Begins with the noted position the next time: another node may have gone on meanwhile."""
+        """Discards in-memory progress, because another node may advance the committed position."""
         self._uploads.cancel()
         self._compared.cancel()
         self._following_step = self._position = self._filling = self._noted = None
 
     async def _failed(self, state: str, reason: str) -> float:
-        """Goes back to the noted position, and waits longer each time."""
+        """Reverts to the committed position and returns an exponential backoff delay."""
         failed = StreamState(state, reason, self._ahead_ms)
         if failed != self._state:
             self._enter(failed)
             await self._commit(None)
-        self.forget()  # the next node to answer may have lost data
+        self.forget()  # The next node that responds may have lost data.
         delay_s = self._delay_s * self._ports.gateway.random.uniform(0.5, 1.0)
         self._delay_s = min(2 * self._delay_s, _RETRY_DELAY_S_MAX)
         return delay_s
@@ -220,10 +219,10 @@ class RegionStream:
         self._state = state
         self._ports.observer.is_in(self._ports.other.name, state.state)
 
-    # --- where to go on
+    # --- Handshake and position
 
     async def _greet(self) -> Greeting:
-        """The greeting of the other region, if it is the right one."""
+        """Performs the handshake and validates the identity and state of the other region."""
         own_name, name = self._ports.gateway.settings.region, self._ports.other.name
         greeting = await self._tasks.run_blocking(self._ports.other.greet, own_name)
         if greeting.protocol_version != PROTOCOL_VERSION:
@@ -245,14 +244,16 @@ class RegionStream:
         self._other_version = greeting.cluster_version
         ahead_ms = self._clock.wall_ms() - greeting.wall_ms
         self._ports.observer.clock_differs(name, ahead_ms)
-        if abs(ahead_ms - self._ahead_ms) > _CLOCKS_DIFFER_MS:  # the rest is the way there and back
+        # Smaller differences are round-trip noise.
+        if abs(ahead_ms - self._ahead_ms) > _CLOCKS_DIFFER_MS:
             self._ahead_ms = ahead_ms
         await self._note_told(greeting.told)
         return greeting
 
     async def _note_told(self, told: dict[str, int]) -> None:
-        """Notes now and then the stamps up to which the other region has told all others
-        everything: see `rucket.service.geo.watermarks`.
+        """Periodically records up to which timestamps the other region has replicated to its peers.
+
+        See `rucket.service.geo.watermarks`.
         """
         if not told or len(told) < len(self._ports.gateway.settings.other_regions):
             return
@@ -262,7 +263,7 @@ class RegionStream:
             self._told_ms = told_ms
 
     async def _look_after(self) -> None:
-        """Begins anew where the other region has lost data, though it always answered."""
+        """Restarts the stream if the other region has lost data without ever being unreachable."""
         greeting, noted = await self._greet(), self._noted
         has_lost = greeting.heard is None or (
             noted is not None and greeting.heard.sequence_number < noted[0].sequence_number
@@ -275,9 +276,9 @@ class RegionStream:
         greeting = await self._greet()
         position, self._filling = await self._tasks.run_blocking(self._load)
         if greeting.heard is None:
-            self._filling = self._new_filling(position)  # it is new, or has lost its data
+            self._filling = self._new_filling(position)  # The region is new or has lost its data.
         elif greeting.heard.sequence_number < position.sequence_number:
-            # It was restored from a backup. Its own writes since then aren't in this log.
+            # The region was restored from a backup. Its own later writes are not in the local log.
             position = greeting.heard
             self._filling = self._new_filling(position, position.hlc)
             await self._commit(position, StreamNote(FILLING_KEY, self._filling.encode()))
@@ -300,8 +301,9 @@ class RegionStream:
         return position or applied, self._new_filling(applied) if position is None else None
 
     def _new_filling(self, position: StreamPosition, since_hlc: int = 0) -> FullSync:
-        """A full sync, beside the log from this position on; `since_hlc`: since when the other
-        region needs it, if not from now on.
+        """Returns a full sync that runs while the log is followed from `position`.
+
+        `since_hlc` is the time since which the other region has been behind, and defaults to now.
         """
         return FullSync(since_hlc=since_hlc or self._now_hlc(), told_from_hlc=position.hlc)
 
@@ -309,7 +311,7 @@ class RegionStream:
         return self._clock.wall_ms() << LOGICAL_BITS
 
     async def _fill(self, reason: str) -> None:
-        """Compares all there is, and goes on with the log from here."""
+        """Starts a full sync and skips to the current end of the log."""
         assert self._position is not None, "it has begun"
         _logger.warning(
             "region %s: %s, so all objects are compared", self._ports.other.name, reason
@@ -319,11 +321,11 @@ class RegionStream:
             since_hlc = min(since_hlc, self._filling.since_hlc or since_hlc)
         self._position = await self._tasks.run_blocking(self._applied)
         self._filling = self._new_filling(self._position, since_hlc)
-        self._following_step = None  # of a comparison that hadn't come to its end
+        self._following_step = None  # Discard the progress of an unfinished full sync.
         self._enter(StreamState("filling", ahead_ms=self._ahead_ms))
 
     async def _without_unknown(self, changes: Sequence[Change]) -> Sequence[Change]:
-        """Leaves out entities that the other region does not know, and records that durably."""
+        """Withholds entities that the other region does not support, and records that durably."""
         known = [
             change
             for change in changes
@@ -352,9 +354,11 @@ class RegionStream:
             return StreamPosition(*applied_position(snapshot))
 
     async def _note(self, *, is_pressing: bool = False) -> None:
-        """Notes the position up to which all changes have arrived, for the next leader: there
-        first, then here. So the position never counts on more than the other region is sure to
-        have.
+        """Records the position up to which all changes have arrived, so that a new leader can
+        resume.
+
+        The position is stored in the other region first and then locally. The local position
+        therefore never exceeds the state that the other region is certain to have.
         """
         assert self._position is not None, "it has begun"
         position = self._uploads.settled(self._position)
@@ -381,10 +385,10 @@ class RegionStream:
         commit_id = new_commit_id(self._ports.gateway)
         await self._ports.gateway.commits.commit(NoteStream(commit_id, self.name, position, notes))
 
-    # --- telling
+    # --- Sending
 
     async def _go_on(self) -> float:
-        """Sends some new changes and, beside them, some of the full sync."""
+        """Sends a batch of new changes and a batch of the full sync."""
         assert self._position is not None, "it has begun"
         try:
             found = await self._tasks.run_blocking(self._next_news, self._position)
@@ -408,7 +412,9 @@ class RegionStream:
         return 0.0 if found.has_records or has_compared else _POLL_INTERVAL_S
 
     def _go_back_for_missed(self) -> None:
-        """Compares all there is again where something could not be read, which may be mended."""
+        """Starts another full sync if versions were unreadable, because they may have been
+        repaired.
+        """
         outgoing, now_s = self._ports.outgoing, self._clock.monotonic_s()
         if not outgoing.missed_count:
             self._missed_since_s = now_s
@@ -418,8 +424,9 @@ class RegionStream:
             self._filling = self._new_filling(self._position)
 
     async def _compare(self, filling: FullSync) -> bool:
-        """Sends some of the full sync, without bytes that may be there; False while earlier large
-        versions are still on their way.
+        """Sends a batch of the full sync, omitting data that the other region may already have.
+
+        Returns False while earlier large versions are still in transit.
         """
         self._compared.check()
         if not self._compared.are_over:
@@ -434,7 +441,7 @@ class RegionStream:
         return True
 
     def _next_news(self, position: StreamPosition) -> _News:
-        """The changes of the next records, each once."""
+        """Reads the next log records and returns their deduplicated changes."""
         after = position.sequence_number
         with self._ports.index.snapshot() as snapshot:
             applied, _ = applied_position(snapshot)
@@ -447,7 +454,7 @@ class RegionStream:
         if after + 1 < first_known:
             raise LogPositionLostError(after, first_known)
         entries = self._ports.log.read(after, applied, _READ_SIZE_BYTES_MAX)
-        # Nothing was written between the position and the next record, however long that took.
+        # Nothing was written between the position and the next record, however long that gap was.
         before = StreamPosition(after, max(position.hlc, entries[0].hlc - 1))
         self._tell_own_lag(before, applied)
         changes: dict[Change, None] = {}
@@ -475,7 +482,7 @@ class RegionStream:
             needs_filling=needs_filling,
         )
 
-    # --- the backlog of the other region
+    # --- Replication lag
 
     def _tell_own_lag(self, position: StreamPosition, applied: int) -> None:
         settled = self._uploads.settled(position)
@@ -510,10 +517,10 @@ class RegionStream:
         *,
         with_data: bool = True,
     ) -> None:
-        """Returns once all of it has arrived, or is on its way in pieces.
+        """Sends changes and waits until all have arrived or are being transferred in pieces.
 
         Raises:
-            _AheadError: the other clock isn't there yet.
+            _AheadError: The other region's clock has not yet reached the timestamp of a change.
         """
         changes = await self._without_unknown(changes)
         while changes:
@@ -536,7 +543,7 @@ class RegionStream:
             changes = changes[told.change_count :]
 
     def _wanted(self, answer: Answer) -> list[int]:
-        """The places of versions whose bytes the other region lacks."""
+        """Returns the batch indexes of the versions whose data the other region lacks."""
         if Result.AHEAD in answer.results:
             raise _AheadError(answer.ahead_ms)
         if Result.NOT_NOW in answer.results:
@@ -545,15 +552,16 @@ class RegionStream:
 
 
 class _News(NamedTuple):
-    """Rows that some records of the log have changed.
+    """The rows changed by a batch of log records.
 
     Attributes:
-        before: in front of them.
-        position: behind them.
-        has_records: whether there were any.
-        is_worth_noting: whether one of them wasn't a note of a stream: such notes would follow each
-            other for ever.
-        needs_filling: whether more has changed than can be said so.
+        before: The position before the batch.
+        position: The position after the batch.
+        has_records: Whether the batch contains any records.
+        is_worth_noting: Whether any record is not a stream note. Committing a position in response
+            to a stream note would loop forever.
+        needs_filling: Whether `changes` cannot express everything that changed, so a full sync is
+            needed.
     """
 
     changes: list[Change]

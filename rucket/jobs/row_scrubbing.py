@@ -1,4 +1,4 @@
-"""Verifying the rows of the index, a bounded number at a time. Blocks."""
+"""Verifies index rows in batches of bounded size. All calls block."""
 
 from __future__ import annotations
 
@@ -24,13 +24,11 @@ ROWS_PER_STEP: Final = 200
 ROW_COST_BYTES: Final = 8 * 1024
 OPEN_COST_BYTES: Final = 64 * 1024
 RECOUNTED_ROWS_MAX: Final = 500_000
-"""Buckets with more objects are counted again by `rucket verify` alone: it would take a snapshot
-longer than readers may hold one.
-"""
+"""Only `rucket verify` recounts larger buckets, because that would hold a snapshot for too long."""
 
 
 def scrub_rows(index: IndexReader, blobs: BlobSource, cursor: ScrubCursor) -> Portion:
-    """Verifies some rows from the cursor on."""
+    """Verifies a batch of rows, starting at the cursor."""
     table = Table(cursor.table) if cursor.table in set(Table) else min(Table)
     step = _RowsStep(table, Portion(cursor))
     with index.snapshot() as snapshot:
@@ -57,7 +55,7 @@ def scrub_rows(index: IndexReader, blobs: BlobSource, cursor: ScrubCursor) -> Po
 
 
 class _RowsStep:
-    """Some rows of one table."""
+    """Verifies a batch of rows from a single table."""
 
     def __init__(self, table: Table, portion: Portion) -> None:
         self._table = table
@@ -69,7 +67,7 @@ class _RowsStep:
         self.portion.findings.append(Finding(kind, what, detail, blob_id))
 
     def verify(self, snapshot: Snapshot, key: bytes, value: bytes) -> None:
-        """Verifies one row, within its snapshot."""
+        """Verifies a row against the snapshot that it was read from."""
         try:
             row = read_whole_row(snapshot, self._table, key, value)
         except (CorruptionError, UnknownFormatError) as error:
@@ -82,7 +80,7 @@ class _RowsStep:
             if isinstance(row.value, BucketStatistics):
                 self._recount(snapshot, int(row.key["bucket_id"]), row.value)
         except (CorruptionError, UnknownFormatError):
-            return  # another row is damaged: it is found where it stands
+            return  # A different row is damaged, and is reported when the scan reaches it.
 
     def _recount(self, snapshot: Snapshot, bucket_id: int, counted: BucketStatistics) -> None:
         if _row_count(counted) > RECOUNTED_ROWS_MAX:
@@ -96,9 +94,7 @@ class _RowsStep:
             self.found(FindingKind.COUNTER, detail)
 
     def verify_room(self, blobs: BlobSource, extent: Extent) -> None:
-        """Verifies that a blob is as large as a row needs it. Other damage is found in the blob's
-        turn.
-        """
+        """Verifies that a blob is large enough for an extent. The blob scrub finds other damage."""
         self.portion.cost_bytes += OPEN_COST_BYTES
         blob_id = BlobId(extent.blob_id)
         try:

@@ -1,17 +1,12 @@
-"""Runs jobs: work that no request waits for.
+"""Runs background jobs.
 
-::
+A `Job` is a step function and a schedule. The runner provides everything else: pauses between
+steps, retries with backoff, leader-only execution, operator controls, logging, metrics and status.
+Before each step, the runner checks whether the job is paused or belongs on another node.
 
-    paused? ── leader only, and another node leads? ── step ──> pause ──> paused? …
-                                                        └── failed ──> longer pause
-
-A `Job` is a step and its schedule. All else is written here once: the pause between steps, retries
-with back-off, the choice of the node in a cluster, the switches of operators, the log, metrics and
-status.
-
-A step that fails for a reason that passes (a node restarts, a disk is full) is tried again. Damage
-is reported as an error, and work without the damaged data goes on; the job tries again after a long
-pause. Any other exception is a fault of ours, and ends the process: another one begins.
+A step that fails with a transient error, such as a node restart or a full disk, is retried.
+Corruption is logged as an error and the job is retried after a long pause, while other work
+continues. Any other exception is a bug and terminates the process, which is then restarted.
 """
 
 from __future__ import annotations
@@ -43,11 +38,12 @@ REMINDER_S: Final = 60 * 60.0
 
 YIELD_FACTOR: Final = 2.0
 YIELD_S_MAX: Final = 0.5
-"""A job that yields pauses so many times as long as its step took, up to this: a longer step has
-waited for something else than a processor."""
+"""A yielding job pauses for `YIELD_FACTOR` times the step's duration, up to this limit. A longer
+step was waiting for something other than the CPU.
+"""
 
 _WAKEABLE_S_MIN: Final = 1.0
-"""Shorter pauses aren't cut short: a timer alone costs less, and is more exact."""
+"""Shorter pauses cannot be interrupted, because a plain timer is cheaper and more precise."""
 
 _MS_PER_S: Final = 1000
 
@@ -58,9 +54,9 @@ class Turn(NamedTuple):
     """The result of a step.
 
     Attributes:
-        pause_s: how long there is nothing to do; `math.inf`: until the next start of the server.
-        done_count: how much it has done, in the job's unit.
-        progress: the share of the present round that is done, 0 to 1; None if that isn't known.
+        pause_s: The delay until the next step. `math.inf` means until the next server start.
+        done_count: The amount of work done, in the job's unit.
+        progress: The completed fraction of the current pass, from 0 to 1, or None if unknown.
     """
 
     pause_s: float
@@ -72,7 +68,7 @@ Step: TypeAlias = "Callable[[], Awaitable[Turn]]"
 
 
 def paced(step: Callable[[], Awaitable[float]]) -> Step:
-    """Makes a step of work that returns its pause."""
+    """Builds a step from a function that returns the delay until the next step."""
 
     async def turn() -> Turn:
         return Turn(await step())
@@ -81,8 +77,9 @@ def paced(step: Callable[[], Awaitable[float]]) -> Step:
 
 
 def while_found(interval_s: float, work: Callable[[], Awaitable[int]]) -> Step:
-    """Makes a step of work that returns how much it has done: it goes on at once while it finds
-    something to do, else after `interval_s`.
+    """Builds a step from a function that returns the amount of work done.
+
+    The step repeats immediately while there is work, and otherwise after `interval_s`.
     """
 
     async def turn() -> Turn:
@@ -93,7 +90,7 @@ def while_found(interval_s: float, work: Callable[[], Awaitable[int]]) -> Step:
 
 
 def every(interval_s: float, work: Callable[[], Awaitable[int]]) -> Step:
-    """Makes a step of work that returns how much it has done, and has a pause each time."""
+    """Builds a step that runs `work` and then always pauses for `interval_s`."""
 
     async def turn() -> Turn:
         return Turn(interval_s, await work())
@@ -103,24 +100,26 @@ def every(interval_s: float, work: Callable[[], Awaitable[int]]) -> Step:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Job:
-    """Work that is done again and again.
+    """A recurring background job.
 
     Attributes:
-        name: for operators, metrics and the log. Several jobs may share it, each with a part.
-        step: does a bounded piece of work.
-        retry_s: the pause after a failed step.
-        part: the target or region that it works on.
-        unit: of `Turn.done_count`.
-        is_leaders: whether the leader does it for all nodes of a cluster.
-        yields: whether it works a third of the time while the node's processors are saturated. For
-            a job whose rate is more than they can do beside requests.
-        first_pause_s: before the first step.
-        retry_s_max: after each further failure the pause doubles, up to this; 0: it stays the same.
-        after_damage_s: the pause after a step that found damage.
-        leader_look_s: the interval at which a node that doesn't lead looks whether it does now.
-        prepare: is done once, on each node, before all else.
-        stand_by: is called while another node leads.
-        hurry: makes all postponed work due; called when an operator starts the job.
+        name: The name shown to operators and in metrics and logs. Jobs with different parts may
+            share a name.
+        step: Performs a bounded amount of work.
+        retry_s: The pause after a failed step.
+        part: The target or region that the job works on.
+        unit: The unit of `Turn.done_count`.
+        is_leaders: Whether the job runs only on the leader, on behalf of the whole cluster.
+        yields: Whether the job runs only a third of the time while the node's CPUs are saturated.
+            This is for jobs whose rate limit would leave too little CPU for requests.
+        first_pause_s: The delay before the first step.
+        retry_s_max: The pause doubles with each consecutive failure, up to this limit. If 0, the
+            pause is constant.
+        after_damage_s: The pause after a step that found corruption.
+        leader_look_s: The interval at which a follower checks whether it has become the leader.
+        prepare: Runs once on each node, before the first step.
+        stand_by: Called while another node is the leader.
+        hurry: Makes all postponed work due. Called when an operator starts the job.
     """
 
     name: JobName
@@ -140,18 +139,18 @@ class Job:
 
     @property
     def title(self) -> str:
-        """Name and part."""
+        """The name of the job, followed by its part."""
         return f"{self.name} {self.part}".rstrip()
 
 
 @dataclass(frozen=True, slots=True)
 class RunnerPorts:
-    """The ports of a runner.
+    """The dependencies of a runner.
 
     Attributes:
-        index: shows the switches of operators.
-        cluster: says which node leads; None for a server on its own.
-        is_saturated: whether the node's processors have no idle time. Doesn't block.
+        index: Provides the operators' pause and start requests.
+        cluster: Identifies the leader. None for a standalone server.
+        is_saturated: Returns whether the node's CPUs have no idle time. Does not block.
     """
 
     tasks: Tasks
@@ -164,7 +163,7 @@ class RunnerPorts:
 
 
 class PassingTrouble:
-    """Says in the log why a job can't go on: once, and not at each try."""
+    """Logs a job's errors, suppressing repeats of the same error."""
 
     def __init__(self, name: str, clock: Clock) -> None:
         self._name = name
@@ -172,8 +171,9 @@ class PassingTrouble:
         self._told: tuple[str, float] = ("", 0.0)
 
     def tell(self, error: OperatingError) -> None:
-        """The job couldn't go on. The same is said again after `REMINDER_S`. Damage is an error,
-        and all else a warning.
+        """Logs an error, unless the same error was logged within `REMINDER_S`.
+
+        Corruption is logged at error level, and everything else as a warning.
         """
         text, now_s = str(error), self._clock.monotonic_s()
         told, told_s = self._told
@@ -185,7 +185,7 @@ class PassingTrouble:
 
 
 class _Run:
-    """A job, and its status."""
+    """A job and its runtime state."""
 
     def __init__(self, job: Job, clock: Clock) -> None:
         self.job = job
@@ -193,7 +193,7 @@ class _Run:
         self.retry_s = job.retry_s
         self.state = JobState.WAITING
         self.is_prepared = False
-        self.is_wanted = False  # an operator has started it, and no step has begun since
+        self.is_wanted = False  # An operator has requested a run that has not started yet.
         self.woken: Promise[None] | None = None
         self.done_count = 0
         self.progress: float | None = None
@@ -203,12 +203,12 @@ class _Run:
         self.next_run_ms: int | None = None
 
     def wake(self) -> None:
-        """Ends the pause."""
+        """Interrupts the current pause."""
         if self.woken is not None:
             self.woken.set_result(None)
 
     def status(self) -> JobStatus:
-        """For operators."""
+        """Returns the status that operators see."""
         return JobStatus(
             self.job.name,
             self.state,
@@ -233,18 +233,18 @@ class Runner:
         self._switches: JobSwitches | None = None
 
     def run(self, job: Job) -> Coroutine[None, None, NoReturn]:
-        """A coroutine that does a job for ever; to be spawned as essential."""
+        """Returns a coroutine that runs a job forever. Spawn it as an essential task."""
         run = _Run(job, self._ports.clock)
         self._runs.append(run)
         self._ports.observer.begins(job.name)
         return self._run(run)
 
     def status(self) -> Sequence[JobStatus]:
-        """The status of all jobs, in the order in which they were begun."""
+        """Returns the status of all jobs, in the order in which they were started."""
         return [run.status() for run in self._runs]
 
     async def follow_switches(self) -> NoReturn:
-        """Has jobs pause, go on and start as operators say, for ever."""
+        """Runs forever, applying the operators' requests to pause, resume and start jobs."""
         trouble = PassingTrouble("jobs", self._ports.clock)
         while True:
             try:
@@ -263,7 +263,7 @@ class Runner:
             if before is None or is_paused != (name in before.paused):
                 self._ports.observer.paused(name, is_paused=is_paused)
                 run.wake()
-            # A start by hand from before this process has had its turn.
+            # Ignore manual starts that were requested before this process began.
             if before is not None and switches.starts.get(name) != before.starts.get(name):
                 run.is_wanted = True
                 run.wake()
@@ -277,7 +277,9 @@ class Runner:
             await self._pause(run, await self._turn(run))
 
     async def _turn(self, run: _Run) -> float:
-        """Does a step if it is time for one; returns how long to pause."""
+        """Runs a step unless the job is paused or belongs on another node. Returns the next
+        pause.
+        """
         job, now_ms = run.job, self._ports.clock.wall_ms
         is_wanted, run.is_wanted = run.is_wanted, False
         try:
@@ -293,7 +295,7 @@ class Runner:
                 run.state = JobState.ELSEWHERE
                 job.stand_by()
                 return job.leader_look_s
-            if self._is_paused(run):  # since it began to ask
+            if self._is_paused(run):  # The job was paused during the leader check.
                 return 0.0
             run.state = JobState.RUNNING
             if is_wanted:
@@ -323,7 +325,7 @@ class Runner:
         return turn._replace(pause_s=max(turn.pause_s, yielded_s))
 
     async def _is_leading(self) -> bool:
-        """Whether this node does the job for all."""
+        """Returns whether this node runs the leader-only jobs."""
         if self._ports.cluster is None:
             return True
         view = await self._ports.cluster.view()
@@ -340,10 +342,10 @@ class Runner:
         return pause_s
 
     async def _pause(self, run: _Run, pause_s: float) -> None:
-        """Waits, unless an operator wants the job to do something else."""
+        """Waits for `pause_s`, or until an operator pauses, resumes or starts the job."""
         tasks, clock = self._ports.tasks, self._ports.clock
         has_changed = self._is_paused(run) != (run.state is JobState.PAUSED)
-        if run.is_wanted or has_changed:  # since the step began
+        if run.is_wanted or has_changed:  # An operator acted during the step.
             pause_s = 0.0
         if pause_s < _WAKEABLE_S_MIN:
             await tasks.sleep(pause_s)

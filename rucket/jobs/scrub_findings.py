@@ -1,4 +1,4 @@
-"""The findings of the scrubber, and the result of one of its steps."""
+"""The findings of the scrubber, and the result of a scrub step."""
 
 from __future__ import annotations
 
@@ -13,22 +13,22 @@ if TYPE_CHECKING:
 
 @enum.unique
 class FindingKind(enum.StrEnum):
-    """Kinds of damage. The words are labels of a metric."""
+    """Kinds of damage. The values are used as metric labels."""
 
     ROW = "row"
-    """A row whose check doesn't fit, or that doesn't decode."""
+    """A row that has a checksum mismatch or cannot be decoded."""
     INDEX = "index"
-    """A part of a table that can't be read at all."""
+    """A part of a table that is entirely unreadable."""
     REFERENCE = "reference"
-    """Rows that don't fit to one another."""
+    """Rows that are inconsistent with each other."""
     COUNTER = "counter"
-    """A bucket whose counters don't match its objects."""
+    """A bucket whose counters do not match its objects."""
     BLOB_CORRUPT = "blob_corrupt"
-    """A blob that isn't what was written."""
+    """A blob with a checksum mismatch."""
     BLOB_MISSING = "blob_missing"
-    """A blob that is named and not there."""
+    """A blob that is referenced but missing."""
     BLOB_UNREADABLE = "blob_unreadable"
-    """A blob that the device refuses to read, or of a newer format."""
+    """A blob that the device cannot read or that has a newer format."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,8 +36,8 @@ class Finding:
     """A damaged row, bucket or blob.
 
     Attributes:
-        what: the table, bucket or blob.
-        blob_id: of a blob that can't be served.
+        what: The name of the table, bucket or blob.
+        blob_id: The ID of the blob that cannot be served, if any.
     """
 
     kind: FindingKind
@@ -48,12 +48,13 @@ class Finding:
 
 @dataclass(slots=True)
 class Portion:
-    """The result of one step.
+    """The result of a scrub step.
 
     Attributes:
-        cursor: the beginning of the next step.
-        cost_bytes: its cost in the rate limit.
-        row_count, blob_count, size_bytes: rows, whole blobs and bytes of blobs verified.
+        cursor: The position at which the next step starts.
+        cost_bytes: The cost of the step for rate limiting.
+        row_count, blob_count, size_bytes: The numbers of rows, complete blobs and blob bytes
+            verified.
     """
 
     cursor: ScrubCursor

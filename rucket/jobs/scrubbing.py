@@ -1,19 +1,21 @@
-"""The scrubber: reads all stored data, and reports damage.
+"""The scrubber, which reads all stored data in the background and reports damage.
 
 ::
 
-    ROWS, table by table ──> BLOBS, by id ──> RESTING until the cycle's time is over ──> ROWS …
+    ROWS, table by table ──> BLOBS, by ID ──> RESTING until the next cycle is due ──> ROWS …
 
-A cycle begins with the index's own structure, whose damage may hide rows. Every row has to have a
-good check, a value that decodes, and neighbours that fit: blobs of an object are referenced, and
-counters are right. Every referenced blob has to be there, with every block as it was written. A
-step does a bounded piece of that off the loop, with a snapshot only while it reads rows; it returns
-how long to wait before the next one, which is the rate limit. A cursor makes a cycle go on after a
-restart.
+A cycle first checks the structure of the index, because structural damage may hide rows. Every row
+must have a valid checksum, decode correctly and be consistent with related rows, such as reference
+counts and bucket counters. Every referenced blob must exist and pass all block checksums.
 
-A blob that can't be read may have been deleted meanwhile: a blob that a fresh snapshot no longer
-names is no finding. A blob that is damaged, twice in a row, is moved into quarantine: on one node
-there is no other copy to repair it from; a node of several gets another one at once.
+Each step performs a bounded amount of work in a worker thread and holds a snapshot only while it
+reads rows. The pause that a step returns enforces the rate limit. A persisted cursor lets a cycle
+resume after a restart.
+
+An unreadable blob may have just been deleted, so it is reported only if a fresh snapshot still
+references it. A blob that fails verification twice in a row is quarantined. A single server has no
+other copy to repair from, but a cluster node immediately fetches a replacement.
+
 Damage in the index is reported to `IndexRepairer`, which rebuilds the index.
 """
 
@@ -50,7 +52,9 @@ if TYPE_CHECKING:
 
 QUARANTINE_REPORT_FORMAT_VERSION: Final = 1
 SEARCHES_PER_CYCLE_MAX: Final = 100
-"""A cycle looks up the users of damaged blobs so often: each search reads all rows."""
+"""Limits the searches per cycle for the objects that use damaged blobs. Each search reads all
+rows.
+"""
 
 _RETRY_S: Final = 60.0
 _SAVE_INTERVAL_S: Final = 30.0
@@ -73,12 +77,13 @@ _logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class ScrubPace:
-    """The pace of the scrubber.
+    """The schedule and rate limit of the scrubber.
 
     Attributes:
-        cycle_s: a cycle begins so long after the one before.
-        bytes_per_s_max: of reading; rows and files count for some bytes, too.
-        throttle: the budget shared with other jobs.
+        cycle_s: The time between the starts of consecutive cycles.
+        bytes_per_s_max: The read rate limit. Each row and each opened file also counts as a fixed
+            size.
+        throttle: The I/O budget shared with other jobs.
     """
 
     cycle_s: float
@@ -87,14 +92,14 @@ class ScrubPace:
 
 
 class CursorKeeper(Protocol):
-    """Keeps the cursor across restarts. All calls block."""
+    """Persists the cursor across restarts. All calls block."""
 
     def load(self) -> ScrubCursor | None:
-        """The cursor that was saved last; None if none was."""
+        """Returns the last saved cursor, or None if no cursor has been saved."""
         ...
 
     def save(self, cursor: ScrubCursor) -> None:
-        """Keeps it."""
+        """Saves the cursor."""
         ...
 
 
@@ -102,14 +107,14 @@ class Quarantine(Protocol):
     """The quarantine of damaged blobs. All calls block."""
 
     def holds(self, blob_id: BlobId) -> bool:
-        """Whether a blob is there."""
+        """Returns whether a blob is in quarantine."""
         ...
 
     def isolate(self, blob_id: BlobId, report: bytes) -> str:
-        """Moves a blob there, with `report` beside it, and says where.
+        """Moves a blob into quarantine, stores `report` beside it, and returns the new path.
 
         Raises:
-            FileNotFoundError: there is no such blob any more.
+            FileNotFoundError: The blob no longer exists.
         """
         ...
 
@@ -123,27 +128,28 @@ class IndexRepairer(Protocol):
         ...
 
     def report_damage(self) -> str:
-        """Record that the index is damaged. Return a sentence about what happens next."""
+        """Records that the index is damaged. Returns a sentence that describes the next step."""
         ...
 
     def report_clean(self) -> None:
-        """Record that a complete check of the index has found no damage."""
+        """Records that a complete check of the index has found no damage."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class ScrubPorts:
-    """The ports of a scrubber.
+    """The dependencies of a scrubber.
 
     Attributes:
-        index: for the scrubber alone: it is used off the loop.
-        index_problems: damage of the index below its rows, which may hide rows. Blocks.
-        blobs: all of this node.
-        whole_blobs: the blobs that are as large here as rows say; None: all.
-        replace: has another copy or fragment of a blob made that is in quarantine now; doesn't
-            block. None: no other node has any.
-        first_share: the share of all blobs, 0 to 1, that come last. Where each node has its own,
-            they don't all read the replicas of the same blobs at the same time.
+        index: A dedicated reader, because the scrubber uses it in worker threads.
+        index_problems: Returns structural damage in the index, which may hide rows. Blocks.
+        blobs: All blobs on this node.
+        whole_blobs: The blobs that this node stores at full size, as opposed to fragments. None
+            means all blobs.
+        replace: Requests a new replica or fragment for a quarantined blob, without blocking. None
+            if no other node has the data.
+        first_share: The fraction of all blobs, from 0 to 1, that is scrubbed last. Nodes use
+            different values, so that they do not read the replicas of a blob at the same time.
         index_repair: None if index damage is only reported.
     """
 
@@ -162,7 +168,7 @@ class ScrubPorts:
 
 
 class Scrubber:
-    """Verifies everything, again and again, step by step."""
+    """Verifies all stored data in repeating cycles of small steps."""
 
     def __init__(self, ports: ScrubPorts, pace: ScrubPace) -> None:
         self._ports = ports
@@ -170,10 +176,11 @@ class Scrubber:
         self._cursor: ScrubCursor | None = None
         self._saved_at_s = 0.0
         self._search_count = 0
-        self._is_index_clean = False  # whether this process has seen all rows so far, undamaged
+        # Whether this process has verified all rows so far without finding damage.
+        self._is_index_clean = False
 
     def job(self) -> Job:
-        """The steps, with their schedule."""
+        """Returns the scrub job."""
 
         async def verify() -> Turn:
             pause_s = await self.step()
@@ -189,23 +196,23 @@ class Scrubber:
 
     @property
     def progress(self) -> float:
-        """The share of the cycle that is done, 0 to 1."""
+        """The completed fraction of the cycle, from 0 to 1."""
         return 0.0 if self._cursor is None else progress_of(self._cursor)
 
     def end_rest(self) -> None:
-        """Has the next cycle begin with the next step, if this one is complete."""
+        """Starts the next cycle at the next step, if the current cycle is complete."""
         cursor = self._cursor
         if cursor is not None and cursor.stage is ScrubStage.RESTING:
             self._cursor = self._new_cycle(cursor.last_completed_ms)
 
     async def step(self) -> float:
-        """Does a piece of the cycle.
+        """Performs the next step of the cycle.
 
         Returns:
-            How many seconds to wait before the next one.
+            The number of seconds to wait before the next step.
 
         Raises:
-            OperatingError: something isn't as it should be now; the step can be tried again.
+            OperatingError: The step failed and can be retried.
         """
         tasks = self._ports.tasks
         if self._cursor is None:
@@ -225,7 +232,7 @@ class Scrubber:
         return pause_s(portion.cost_bytes, self._pace.bytes_per_s_max, self._pace.throttle)
 
     def _work(self, cursor: ScrubCursor) -> Portion:
-        """Verify a portion, and keep the index repair informed. Blocks."""
+        """Verifies a portion and reports the state of the index to the repairer. Blocks."""
         repair = self._ports.index_repair
         if repair is None:
             return self._verify(cursor)
@@ -279,7 +286,7 @@ class Scrubber:
 
     def _rest_s(self, cursor: ScrubCursor) -> float:
         age_s = (self._ports.clock.wall_ms() - cursor.cycle_started_ms) / _MS_PER_S
-        # A clock that was set back must not make a rest longer than a cycle.
+        # If the clock was set back, the rest must not last longer than a cycle.
         return 0.0 if age_s < 0 else self._pace.cycle_s - age_s
 
     async def _move_on(self, before: ScrubCursor, portion: Portion) -> None:
@@ -335,7 +342,9 @@ class Scrubber:
         return await find_blob_users(self._ports.index, self._ports.tasks, sorted(blob_ids))
 
     def _isolate(self, finding: Finding, named_by: list[BlobUser]) -> str:
-        """Moves a damaged blob away; returns the result, for the log. Blocks."""
+        """Quarantines a damaged blob and returns a description of the outcome for the log.
+        Blocks.
+        """
         if finding.blob_id is None:
             if self._ports.index_repair is not None:
                 return self._ports.index_repair.report_damage()
@@ -363,8 +372,9 @@ class Scrubber:
 def quarantine_report(
     finding: Finding, named_by: list[BlobUser], found_ms: int, *, has_others: bool = False
 ) -> bytes:
-    """The report beside a blob in quarantine, as JSON. `has_others`: whether other nodes may have
-    copies or fragments.
+    """Builds the JSON report that is stored beside a quarantined blob.
+
+    `has_others` indicates whether other nodes may have replicas or fragments.
     """
     assert finding.blob_id is not None
     document = {
@@ -380,8 +390,10 @@ def quarantine_report(
 
 
 def progress_of(cursor: ScrubCursor) -> float:
-    """The share of a cycle that is done, 0 to 1. Blob ids are random from their third byte on: the
-    share of ids that lie before the cursor is about the share of blobs.
+    """Returns the completed fraction of a cycle, from 0 to 1.
+
+    Blob IDs are random from the third byte, so the cursor's position in the ID space approximates
+    the fraction of blobs verified.
     """
     match cursor.stage:
         case ScrubStage.ROWS:

@@ -1,11 +1,9 @@
-"""The backlog of a stream, for as long as the stream doesn't report it: it may be waiting for an
-answer, or for its turn to send, or another node may lead, or none.
+"""Measures the backlog of a stream while the stream itself is not reporting it.
 
-::
-
-    position ──> log, up to what the index shows ──> the first record that is awaited ──> its age
-
-So the metrics of every node show the backlog grow while nothing moves.
+A stream stops reporting while it waits for a response or a rate limit, and while this node is not
+the leader. This module then finds the first undelivered record after the stream's position and
+reports that record's age. The metrics of every node therefore show a growing backlog when
+replication is stalled.
 """
 
 from __future__ import annotations
@@ -25,42 +23,42 @@ if TYPE_CHECKING:
     from rucket.service.gateway import Gateway
 
 SILENCE_S: Final = 5.0
-"""A stream that has said nothing for so long is spoken for."""
+"""The watcher takes over after a stream has not reported for this long."""
 
 _READ_SIZE_BYTES_MAX: Final = 256 * 1024
 _MS_PER_S: Final = 1000
 
 
 class WatchedStream(Protocol):
-    """A stream that follows the log, as its backlog is found.
+    """The interface of a log-following stream that is needed to measure its backlog.
 
     Attributes:
-        name: its position is noted under.
-        told_lag_at_s: when it last said how far it is behind, by the monotonic clock.
+        name: The name under which the stream's position is stored.
+        told_lag_at_s: The monotonic time at which the stream last reported its lag.
     """
 
     name: str
     told_lag_at_s: float
 
     def is_awaited(self, snapshot: Snapshot, entry: LogEntry) -> bool:
-        """Whether the other end has to hear of a record."""
+        """Returns whether a record must be sent to the stream's destination."""
         ...
 
     def noted_since_hlc(self, snapshot: Snapshot, position: StreamPosition | None) -> int:
-        """Since when something is on its way that the position has passed; 0 for nothing."""
+        """Returns the timestamp of the oldest pending change before the position, or 0 if none."""
         ...
 
     def tell_lag(self, record_count: int, since_hlc: int) -> None:
-        """Reports the backlog: so many records, the oldest of this stamp; 0 for none."""
+        """Reports the number of backlog records and the oldest timestamp, which is 0 if none."""
         ...
 
 
 class BacklogWatch:
-    """Speaks for one stream while that is silent.
+    """Reports the backlog on behalf of a stream that is not reporting.
 
     Args:
-        tasks: read the log, with threads of their own.
-        log: for this use alone.
+        tasks: Runs the log reads in dedicated threads.
+        log: A dedicated log reader.
     """
 
     def __init__(
@@ -71,14 +69,14 @@ class BacklogWatch:
         self._stream = stream
         self._log = log
         self._position: StreamPosition | None = None
-        self._seen = 0  # up to here nothing behind the position is awaited
+        self._seen = 0  # No record between the position and this record needs sending.
         self._awaited_hlc = 0
 
     async def look(self) -> None:
         """Reports the backlog of the stream, unless the stream has done so itself.
 
         Raises:
-            OperatingError: the log or the index can't be read.
+            OperatingError: The log or the index cannot be read.
         """
         stream = self._stream
         if self._gateway.clock.monotonic_s() - stream.told_lag_at_s < SILENCE_S:
@@ -97,12 +95,13 @@ class BacklogWatch:
         stream.tell_lag(record_count, since_hlc)
 
     async def _awaited_since(self, position: StreamPosition, applied: int) -> int:
-        """The stamp of the oldest record behind the position that is awaited; 0 for none."""
+        """Returns the timestamp of the oldest unsent record after the position, or 0 if none."""
         before, self._position = self._position, position
         if before != position:
             self._seen, self._awaited_hlc = position.sequence_number, 0
             if before is not None and applied > position.sequence_number:
-                return position.hlc  # another node moves it: it needn't be known better
+                # Another node is advancing the position, so this estimate suffices.
+                return position.hlc
         while not self._awaited_hlc and self._seen != applied:
             try:
                 await self._look_on(applied)
@@ -111,7 +110,7 @@ class BacklogWatch:
         return self._awaited_hlc
 
     async def _look_on(self, applied: int) -> None:
-        if applied < self._seen:  # the log has lost its end
+        if applied < self._seen:  # The log has lost its tail.
             raise LogPositionLostError(self._seen, applied + 1)
         entries = await self._tasks.run_blocking(
             self._log.read, self._seen, applied, _READ_SIZE_BYTES_MAX
@@ -125,5 +124,5 @@ class BacklogWatch:
 
 
 def lag_s(now_ms: int, since_hlc: int) -> float:
-    """The age of a stamp; 0 for none."""
+    """Returns the age of an HLC timestamp in seconds, or 0 if the timestamp is 0."""
     return max(0.0, (now_ms - physical_ms_of(since_hlc)) / _MS_PER_S) if since_hlc else 0.0

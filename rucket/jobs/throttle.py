@@ -1,8 +1,7 @@
-"""Limits the bytes per second that work in the background reads, writes and sends, so that requests
-go first.
+"""Limits the I/O and network rate of background work, so that client requests take priority.
 
-Each job has a rate of its own. All jobs of a node together keep to one budget as well. What goes to
-another region, to other S3 servers or into a backup has a limit each.
+Each job has its own rate limit, and all jobs of a node also share a common budget. Traffic to other
+regions, to other S3 servers and to backup targets each has a separate limit.
 """
 
 from __future__ import annotations
@@ -15,11 +14,11 @@ if TYPE_CHECKING:
 
 
 class Throttle:
-    """Spreads bytes over time. For all threads.
+    """A thread-safe rate limiter.
 
     Args:
-        bytes_per_s_max: on average; 0: no limit.
-        burst_s: how much unused time may be made up for.
+        bytes_per_s_max: The average rate limit, or 0 for no limit.
+        burst_s: How much idle time can be saved up for a burst.
     """
 
     def __init__(
@@ -32,17 +31,17 @@ class Throttle:
         self._free_at_s = 0.0
 
     def wait_s(self, size_bytes: int) -> float:
-        """How long to wait before so many bytes are moved."""
+        """Returns how long to wait before transferring `size_bytes`."""
         begin_s, _ = self._take(size_bytes)
         return max(0.0, begin_s)
 
     def pause_s(self, size_bytes: int) -> float:
-        """The pause of a job after it has moved so many bytes."""
+        """Returns how long to pause after transferring `size_bytes`."""
         _, end_s = self._take(size_bytes)
         return max(0.0, end_s)
 
     def _take(self, size_bytes: int) -> tuple[float, float]:
-        """In how many seconds the time of these bytes begins and ends."""
+        """Reserves a time slot for `size_bytes`. Returns its start and end in seconds from now."""
         if not self._bytes_per_s_max:
             return 0.0, 0.0
         with self._lock:
@@ -53,6 +52,6 @@ class Throttle:
 
 
 def pause_s(size_bytes: int, bytes_per_s_max: float, throttle: Throttle | None) -> float:
-    """The pause of a job that has a rate of its own, and may share a budget."""
+    """Returns the pause that satisfies both a job's own rate limit and the shared budget."""
     own_s = size_bytes / bytes_per_s_max
     return own_s if throttle is None else max(own_s, throttle.pause_s(size_bytes))

@@ -1,13 +1,13 @@
-"""Apply: the effect of a command on the rows. S3's rules of mutation, as one pure function.
+"""The state machine, which applies commands to the index according to S3's rules.
 
-Pure means: from the command, its place and stamp in the log, and the rows, and from nothing
-else. No clock, no configuration, no randomness, no order of a set. Two nodes that apply the
-same log have the same rows to the byte, and a replay after a crash repeats the answers from before
-it.
+Applying a command is deterministic. The result depends only on the command, its position and
+timestamp in the log, and the existing rows. It never depends on a clock, the configuration,
+randomness or set ordering. Nodes that apply the same log have byte-identical rows, and a replay
+after a crash produces the same outcomes.
 
-Total means: every command that decodes has an outcome. A client's mistake, or a change since its
-gateway looked, is an outcome (`Rejected`, `Conflicted`) and not an exception. An exception out of
-here is a bug or a corrupt row, and stops the node.
+Every command that can be decoded has an outcome. A client error or a concurrent change produces
+`Rejected` or `Conflicted`, not an exception. An exception indicates a bug or a corrupt row, and
+stops the node.
 """
 
 from __future__ import annotations
@@ -91,14 +91,14 @@ if TYPE_CHECKING:
 def apply_entries(
     entries: Sequence[LogEntry], transaction: Transaction, recent: RecentOutcomes
 ) -> list[tuple[bytes, Outcome]]:
-    """Applies committed entries in order, and notes how far the rows have come.
+    """Applies committed entries in order and records the applied position.
 
     Returns:
-        For every entry its commit id and its outcome.
+        The commit ID and outcome of each entry.
 
     Raises:
-        UnknownFormatError: a command was written by a newer Rucket.
-        CorruptionError: a row isn't what was written.
+        UnknownFormatError: A command was written by a newer version of Rucket.
+        CorruptionError: A row is corrupt.
     """
     outcomes: list[tuple[bytes, Outcome]] = []
     rows = BatchedRows(transaction)
@@ -124,7 +124,7 @@ def apply_entries(
 
 
 def changes_something(command: Command, outcome: Outcome) -> bool:
-    """Whether a command with this outcome made, changed or removed anything."""
+    """Returns whether a command with this outcome created, changed or removed anything."""
     if not isinstance(outcome, Committed):
         return False
     match command:
@@ -147,7 +147,7 @@ def changes_something(command: Command, outcome: Outcome) -> bool:
 def apply_command(
     command: Command, hlc: int, transaction: Transaction, removal: Removal
 ) -> Outcome:
-    """Applies one command, stamped `hlc`. `removal` takes care of rows and blobs that go."""
+    """Applies a command with timestamp `hlc`. `removal` releases the rows and blobs it deletes."""
     match command:
         case PutObject():
             return object_rules.put_object(command, hlc, transaction, removal)

@@ -1,9 +1,10 @@
-"""Archived objects: when they can be read, and requests to restore them. Pure.
+"""Rules for reading and restoring archived objects. No I/O.
 
-An object of an archive class is read only while it is restored. The gateway sets how long a restore
-takes, and when it ends; until it is over, another request moves that moment. The clock is the stamp
-of the entry. Source: S3 API Reference, "RestoreObject"; S3 User Guide, "Working with archived
-objects".
+An object in an archive storage class is readable only while it is restored. The gateway determines
+when a restore completes and when it expires. Another request before the expiry changes the expiry
+time. The current time is the timestamp of the log entry.
+
+Source: S3 API Reference, "RestoreObject", and S3 User Guide, "Working with archived objects".
 """
 
 from __future__ import annotations
@@ -21,13 +22,13 @@ if TYPE_CHECKING:
 
 
 def restoration_at(metadata: ObjectMetadata, now_ms: int) -> Restoration | None:
-    """The restoration of an object, if it isn't over."""
+    """Returns the restoration of an object, or None if there is none or it has expired."""
     found = metadata.restoration
     return None if found is None or found.expires_ms <= now_ms else found
 
 
 def is_archived(metadata: ObjectMetadata, now_ms: int) -> bool:
-    """Whether an object can't be read now."""
+    """Returns whether an object is archived and currently unreadable."""
     if metadata.storage_class not in ARCHIVE_CLASSES:
         return False
     found = restoration_at(metadata, now_ms)
@@ -35,7 +36,7 @@ def is_archived(metadata: ObjectMetadata, now_ms: int) -> bool:
 
 
 def restored(metadata: ObjectMetadata, wanted: Restoration, hlc: int) -> Restoration | Rejected:
-    """The restoration of an object after a request, or the refusal."""
+    """Returns the restoration that results from a restore request, or the rejection."""
     if metadata.storage_class not in ARCHIVE_CLASSES:
         message = "Restore is not allowed for the object's current storage class"
         details = {"StorageClass": metadata.storage_class}

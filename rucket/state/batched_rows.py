@@ -1,8 +1,8 @@
-"""The rows while a batch of commands is applied: each is written once, at the end of the batch.
+"""Buffers row writes while a batch of commands is applied, so that each row is written once.
 
-Commands of one batch change the same rows again and again (the counters of a bucket, above all).
-Here they find earlier writes in memory, and the transaction sees one write for each row. The rows
-are the same as without.
+Commands in a batch often change the same rows, especially bucket counters. They read earlier writes
+from the buffer, and the transaction receives a single write per row. The resulting rows are the
+same as without buffering.
 """
 
 from __future__ import annotations
@@ -16,15 +16,15 @@ from rucket.ports.index import Table, Transaction
 if TYPE_CHECKING:
     from rucket.ports.index import Row, WholeRow
 
-_TABLES = tuple(Table)  # to go through an enumeration takes longer than all else here
+_TABLES = tuple(Table)  # Iterating over an enum would be the slowest operation here.
 
 
 class BatchedRows(Transaction):
-    """The `Transaction` port over another transaction; writes reach it by `flush`."""
+    """A `Transaction` that buffers writes to another transaction until `flush` is called."""
 
     def __init__(self, transaction: Transaction) -> None:
         self._transaction = transaction
-        # None for a row that is removed.
+        # None marks a deleted row.
         self._changes: dict[Table, dict[bytes, WholeRow | None]] = {table: {} for table in _TABLES}
 
     @override
@@ -45,13 +45,13 @@ class BatchedRows(Transaction):
 
     @override
     def scan(self, table: Table, start: bytes, stop: bytes | None, limit: int) -> list[Row]:
-        """Writes pending rows of the table first."""
+        """Flushes the table's pending writes, then scans."""
         self._flush(table)
         return self._transaction.scan(table, start, stop, limit)
 
     @override
     def scan_whole(self, table: Table, start: bytes, limit: int) -> list[WholeRow]:
-        """Writes pending rows of the table first."""
+        """Flushes the table's pending writes, then scans."""
         self._flush(table)
         return self._transaction.scan_whole(table, start, limit)
 
@@ -65,12 +65,12 @@ class BatchedRows(Transaction):
 
     @override
     def delete_range(self, table: Table, start: bytes, stop: bytes) -> None:
-        """Writes pending rows of the table first."""
+        """Flushes the table's pending writes, then deletes the range."""
         self._flush(table)
         self._transaction.delete_range(table, start, stop)
 
     def flush(self) -> None:
-        """Writes pending rows."""
+        """Writes all pending changes to the underlying transaction."""
         for table, changes in self._changes.items():
             if changes:
                 self._flush(table)
@@ -78,7 +78,7 @@ class BatchedRows(Transaction):
     def _flush(self, table: Table) -> None:
         changes, self._changes[table] = self._changes[table], {}
         written = []
-        for key in sorted(changes):  # neighbours share a page
+        for key in sorted(changes):  # Sorted keys tend to share a page.
             row = changes[key]
             if row is None:
                 self._transaction.delete(table, key)

@@ -1,4 +1,4 @@
-"""The objects that name a damaged blob. Looks at every row that can name one."""
+"""Finds the objects that reference given blobs, by scanning the object, version and part rows."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class BlobUser:
     """An object version, or a part of an incomplete upload, that references a blob.
 
     Attributes:
-        version_id: empty for the null version.
+        version_id: The version ID, which is empty for the null version.
     """
 
     bucket: str = ""
@@ -46,14 +46,14 @@ class BlobUser:
 
 
 class BlobUserSearch:
-    """A search in steps, for callers that keep an index to one thread.
+    """An incremental search, for callers that use the index from a single thread.
 
     Args:
-        users_per_blob_max: None to find all users.
+        users_per_blob_max: Maximum number of results per blob, or None for no limit.
 
     Attributes:
-        users: of the blobs that have any, in the rows searched so far.
-        missed: whether there were rows that can't be read: they may name blobs, too.
+        users: The references found so far, by blob. Unreferenced blobs have no entry.
+        missed: Whether any rows were unreadable. Such rows may also reference the blobs.
     """
 
     def __init__(
@@ -72,11 +72,11 @@ class BlobUserSearch:
 
     @property
     def is_complete(self) -> bool:
-        """Whether every row has been looked at."""
+        """Whether every row has been scanned."""
         return not self._tables
 
     def look_on(self) -> None:
-        """Looks at some rows. Blocks."""
+        """Scans the next batch of rows. Blocks."""
         table = self._tables[0]
         with self._index.snapshot() as snapshot:
             read = read_rows(snapshot, table, self._position, None, _ROWS_PER_SNAPSHOT)

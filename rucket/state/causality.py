@@ -1,8 +1,9 @@
-"""Causality: the order of writes where several regions write the same keys. Pure.
+"""Orders writes when several regions write the same key. No I/O.
 
-The last writer wins: by stamp, and of two with the same one by version id, whose first byte tells
-the region (`rucket.config.geo`). A writer has seen a version if its region had it: then
-it was replaced on purpose. If not, both were written at the same time, and one of them loses.
+The last writer wins. Versions are ordered by HLC timestamp and then by version ID, whose first byte
+identifies the region (`rucket.config.geo`). A writer has *seen* a version if the writer's region
+had that version, so the overwrite was intentional. Otherwise, the writes were concurrent, and the
+loser is a conflict.
 """
 
 from __future__ import annotations
@@ -17,49 +18,49 @@ if TYPE_CHECKING:
     from rucket.model.records import ObjectMetadata
 
 IN_PLACE: Final = ("tags", "acl", "retention", "legal_hold")
-"""Attributes of a version that may change in place, in all regions and at all replicas."""
+"""Version attributes that can change in place and are replicated to all regions and replicas."""
 
 IN_PLACE_HERE: Final = ("restoration",)
-"""Attributes that change in place in one region or replica alone: each has its own archive."""
+"""Attributes that change in place but are not replicated, because each site has its own archive."""
 
 _encode = msgspec.msgpack.Encoder(order="deterministic").encode
 _NOTHING: Final[dict[str, int]] = {}
 
 
 def order_of(value: object) -> bytes:
-    """Decides between two values that were set at the same stamp: the greater one wins."""
+    """Returns a tie-breaker for values set at the same timestamp. The greater value wins."""
     return _encode(value)
 
 
 def is_newer(one: ObjectMetadata, other: ObjectMetadata) -> bool:
-    """Whether `one` was written after `other`, as all regions see it."""
+    """Returns whether `one` is newer than `other` in the order that all regions agree on."""
     return (one.hlc, other.version_id) > (other.hlc, one.version_id)
 
 
 def newest_stamp(metadata: ObjectMetadata) -> int:
-    """The stamp of the version, or of its last change."""
+    """Returns the timestamp of the version's last change, or of its creation if unchanged."""
     changed = () if metadata.history is None else metadata.history.changed.values()
     return max(metadata.hlc, *changed) if changed else metadata.hlc
 
 
 def seen_of(metadata: ObjectMetadata) -> dict[str, int]:
-    """The stamps up to which its writer had seen other regions."""
+    """Returns, per region, the newest timestamp that the version's writer had seen."""
     return _NOTHING if metadata.history is None else metadata.history.seen
 
 
 def seen_in(region: str, current: ObjectMetadata | None) -> dict[str, int]:
-    """The stamps that a writer has seen who replaces or removes `current` in a region."""
+    """Returns, per region, the timestamp seen by a writer in `region` that replaces `current`."""
     if current is None:
         return {}
     seen = dict(seen_of(current))
     if current.home_region:
         seen[current.home_region] = max(current.hlc, seen.get(current.home_region, 0))
-    seen.pop(region, None)  # a region has seen all that it wrote before
+    seen.pop(region, None)  # A region has seen all of its own earlier writes.
     return seen
 
 
 def had_seen(later: ObjectMetadata | Tombstone, earlier: ObjectMetadata) -> bool:
-    """Whether the writer or remover of `later` had seen `earlier`."""
+    """Returns whether the writer of the version or tombstone `later` had seen `earlier`."""
     if isinstance(later, Tombstone):
         region, seen = later.region, later.seen
     else:
@@ -70,7 +71,9 @@ def had_seen(later: ObjectMetadata | Tombstone, earlier: ObjectMetadata) -> bool
 def written_in(
     region: str, metadata: ObjectMetadata, current: ObjectMetadata | None
 ) -> ObjectMetadata:
-    """A new version with its history for other regions; the same where there are none."""
+    """Adds the causal history to a new version. Returns it unchanged if there are no other
+    regions.
+    """
     if not region:
         return metadata
     seen = seen_in(region, current)
@@ -79,7 +82,7 @@ def written_in(
 
 
 def changed_in_place(metadata: ObjectMetadata, attributes: list[str], hlc: int) -> ObjectMetadata:
-    """A version that notes when these of its attributes were changed."""
+    """Returns the version with `hlc` recorded as the time at which `attributes` last changed."""
     history = metadata.history or VersionHistory()
     changed = {**history.changed, **dict.fromkeys(attributes, hlc)}
     return msgspec.structs.replace(

@@ -1,9 +1,8 @@
-"""Changes for other regions: the versions, buckets, users and keys that a command of the log has
-changed, and their present state. Pure.
+"""Determines which items a command changed, and their current state, for other regions. No I/O.
 
-A change is sent as the state at that time, not as the action. So a state that has changed again
-needn't be sent, sending one twice does no harm, and a full sync sends the same messages. Changes
-from another region are sent by that one.
+Replication sends the current state of a version, bucket, user or key, not the operation.
+Intermediate states can therefore be skipped, duplicates are harmless, and a full sync uses the same
+messages. Changes that came from another region are sent by that region.
 """
 
 from __future__ import annotations
@@ -48,14 +47,16 @@ if TYPE_CHECKING:
     from rucket.state.object_versions import Version
 
 _VERSIONS_LOOKED_AT_MAX = 1000
-"""A stream is never so many versions behind; if it is, a full sync finds the change."""
+"""A stream should never lag by this many versions of a key. If it does, a full sync finds the
+change.
+"""
 
 
 class VersionChange(msgspec.Struct, frozen=True):
-    """A version was made, or something of it changed.
+    """A version was created or modified.
 
     Attributes:
-        version: None for the one that was changed at `changed_hlc`.
+        version: The version, or None for the version that was modified at `changed_hlc`.
     """
 
     bucket_id: int
@@ -66,7 +67,7 @@ class VersionChange(msgspec.Struct, frozen=True):
 
 
 class RemovalChange(msgspec.Struct, frozen=True):
-    """A version was removed for good."""
+    """A version was permanently deleted."""
 
     bucket_id: int
     bucket_name: str
@@ -75,10 +76,10 @@ class RemovalChange(msgspec.Struct, frozen=True):
 
 
 class BucketChange(msgspec.Struct, frozen=True):
-    """A bucket was made, configured or removed.
+    """A bucket was created, configured or deleted.
 
     Attributes:
-        changed_hlc: when; None where all there is gets told.
+        changed_hlc: The timestamp of the change, or None during a full sync.
     """
 
     name: str
@@ -86,12 +87,11 @@ class BucketChange(msgspec.Struct, frozen=True):
 
 
 class UserChange(msgspec.Struct, frozen=True):
-    """A user was made, changed or removed.
+    """A user was created, modified or deleted.
 
     Attributes:
-        name: empty if only the canonical id is known.
-        canonical_id: of a user who may have another name by now; empty where only the name is
-            known.
+        name: The user name. Empty if only the canonical ID is known.
+        canonical_id: Identifies the user even after a rename. Empty if only the name is known.
     """
 
     name: str
@@ -99,7 +99,7 @@ class UserChange(msgspec.Struct, frozen=True):
 
 
 class AccessKeyChange(msgspec.Struct, frozen=True):
-    """An access key was made or removed."""
+    """An access key was created or deleted."""
 
     access_key_id: str
 
@@ -114,7 +114,7 @@ Change = VersionChange | RemovalChange | BucketChange | UserChange | AccessKeyCh
 
 
 def changes_of(command: Record, hlc: int) -> tuple[Change, ...]:
-    """The changes for other regions by an effective command, stamped `hlc`."""
+    """Returns the changes to replicate for an effective command with timestamp `hlc`."""
     match command:
         case PutObject() | CompleteMultipartUpload():
             return (_version_made(command, hlc),)
@@ -166,8 +166,10 @@ def _version_made(
 
 
 def is_told_here(snapshot: Snapshot, command: Command) -> bool:
-    """Whether this region sends the change of a command. It doesn't send changes from elsewhere,
-    except for a bucket or user whose merged state differs from the state that arrived.
+    """Returns whether this region is responsible for replicating a command's changes.
+
+    Changes from other regions are not forwarded, except for a bucket or user whose merged state
+    differs from the received state.
     """
     if isinstance(command, MergeUser):
         return is_resent(snapshot, command)
@@ -181,7 +183,7 @@ def is_told_here(snapshot: Snapshot, command: Command) -> bool:
 
 
 def has_renamed_bucket(snapshot: Snapshot, command: Command, hlc: int) -> bool:
-    """Whether a command gave another name to a bucket with all that is in it."""
+    """Returns whether a command renamed a bucket, which affects all of the bucket's objects."""
     if not isinstance(command, MergeBucket):
         return False
     register = find_register(snapshot, Kind.CLASH, command.state.name)
@@ -189,8 +191,10 @@ def has_renamed_bucket(snapshot: Snapshot, command: Command, hlc: int) -> bool:
 
 
 def find_changed_bucket(snapshot: Snapshot, change: BucketChange) -> BucketState | None:
-    """The bucket as it is now, or that it is gone. None where it was removed after the change: that
-    is sent when its turn comes, behind the removal of its objects.
+    """Returns the current state of a changed bucket, which may be a deletion.
+
+    Returns None if the bucket was deleted after the change. That deletion is sent later in log
+    order, after the deletions of the bucket's objects.
     """
     state = bucket_state(snapshot, change.name)
     if state is None or change.changed_hlc is None:
@@ -200,8 +204,10 @@ def find_changed_bucket(snapshot: Snapshot, change: BucketChange) -> BucketState
 
 
 def find_changed_versions(snapshot: Snapshot, change: VersionChange) -> list[Version]:
-    """The version as it is now, also one that has lost and is hidden; none where it is gone. Where
-    the change names none, all that were changed at that moment: mostly one.
+    """Returns the current state of a changed version, including a hidden conflict loser.
+
+    The list is empty if the version no longer exists. If the change specifies no version, the list
+    contains every version modified at that timestamp, which is usually a single version.
     """
     if change.version is None:
         return _changed_at(snapshot, change)
@@ -235,9 +241,10 @@ def _was_changed(history: VersionHistory | None, hlc: int) -> bool:
 
 
 def find_removal(snapshot: Snapshot, change: RemovalChange) -> tuple[VersionName, Tombstone] | None:
-    """The tombstone of a removed version; None where it is gone."""
+    """Returns the tombstone of a deleted version, or None if the tombstone no longer exists."""
     place = change.bucket_name, change.key
-    for version in (change.version, NULL_VERSION):  # a null version may have been named by its id
+    # A null version may have been specified by its ID.
+    for version in (change.version, NULL_VERSION):
         stone = find_tombstone(snapshot, *place, version)
         if stone is not None:
             return version, stone

@@ -1,9 +1,10 @@
-"""The cluster version: the version of the rules of `apply`, placement and messages.
+"""The cluster version, which selects the rules for `apply`, placement and messages.
 
-Nodes are upgraded one after the other, and all have to make the same rows of the same log. So new
-rules and new kinds of rows of a release count from the command on that raises the cluster version;
-the leader proposes it once every node has said that it knows the new one. A server on its own
-proposes it at its start. With `storage.finish_upgrades` set to manual, both wait for an operator.
+During a rolling upgrade, all nodes must derive the same rows from the same log. A release's new
+rules and row types therefore take effect only with the command that raises the cluster version. The
+leader proposes that command once every node has reported support for the new version. A standalone
+server proposes it at startup. If `storage.finish_upgrades` is set to manual, both wait for an
+operator.
 """
 
 from __future__ import annotations
@@ -21,12 +22,14 @@ if TYPE_CHECKING:
     from rucket.state.outcomes import Outcome
 
 OLDEST: Final = 2
-"""Of a log that says nothing of it."""
+"""The version of a log that has never raised the cluster version."""
 
 NEWEST: Final = 4
-"""The one that this release knows, and all before it. Raised once by every release that has new
-rules, or stores something which the one before doesn't know, or would drop: a table, a command, a
-field. It is the format_version of the data directory, too.
+"""The newest cluster version that this release supports. Earlier versions are supported too.
+
+Increment this in every release that changes the rules, or that stores a table, command or field
+that the previous release would not understand or would drop. This number is also the
+`format_version` of the data directory.
 """
 
 CLUSTER_VERSION: Final = b"cluster_version"
@@ -35,19 +38,19 @@ _U16 = struct.Struct(">H")
 
 
 def cluster_version(snapshot: Snapshot) -> int:
-    """The version of the rules in force."""
+    """Returns the active cluster version."""
     value = snapshot.get(Table.META, CLUSTER_VERSION)
     return OLDEST if value is None else int(_U16.unpack(value)[0])
 
 
 def require_known(version: int, what: str) -> None:
-    """Returns if this release knows the rules of a cluster version.
+    """Checks that this release supports a cluster version.
 
     Args:
-        what: the log or index that says it is in force.
+        what: The name of the log or index that uses the version, for the error message.
 
     Raises:
-        UnknownFormatError: it doesn't.
+        UnknownFormatError: The version is newer than this release supports.
     """
     if version > NEWEST:
         raise UnknownFormatError(what, version, NEWEST, "cluster version")
@@ -56,10 +59,10 @@ def require_known(version: int, what: str) -> None:
 def raise_cluster_version(
     command: RaiseClusterVersion, hlc: int, transaction: Transaction
 ) -> Outcome:
-    """Raises the cluster version, which never goes down.
+    """Raises the cluster version. The version never decreases.
 
     Raises:
-        UnknownFormatError: this release would break the rules from here on.
+        UnknownFormatError: This release does not support the new version.
     """
     require_known(command.version, "the log")
     current = cluster_version(transaction)

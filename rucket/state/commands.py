@@ -1,21 +1,21 @@
-"""The commands: every way in which metadata can change, as a value that goes into the log.
+"""The log commands, which represent every possible change to metadata.
 
-A command is a wish; `rucket.state.apply` decides its outcome, in log order, from nothing but the
-command, its stamp and the rows. So conditions (If-Match …) are part of a command, and a gateway's
-findings from a snapshot are only as good as the ids by which the command names them (`bucket_id`, a
-part's `version_id`, a blob): apply checks them again.
+A command is a request. `rucket.state.apply` decides the outcome in log order, using only the
+command, its timestamp and the rows. Conditions such as If-Match are therefore part of the command.
+A gateway's snapshot may be stale, so commands identify the state they rely on by ID (`bucket_id`, a
+part's `version_id`, a blob ID), and `apply` checks those IDs again.
 
-Encoding: a MessagePack array, the tag first, then the fields in order. Tags and positions are
-forever; new fields go to the end and have defaults, new commands get the next tag. A command a node
-doesn't know stops it (`UnknownFormatError`): it was written by a newer Rucket. Ids and numbers that
-keys of rows are made of are checked by decoding, so that `apply` has a row for every command that
-decodes.
+A command is encoded as a MessagePack array of the tag followed by the fields. Tags and field
+positions must never change. New fields are appended and have defaults, and new commands take the
+next tag. An unknown command stops the node with `UnknownFormatError`, because it comes from a newer
+version of Rucket. Decoding validates the IDs and numbers that form row keys, so `apply` can handle
+every decoded command.
 
-`region` is the origin of a command, where regions replicate: `apply` then notes the history that
-the others need. It is empty on a server that is the only region.
+`region` is the originating region in a multi-region deployment, for which `apply` records the
+history that other regions need. The field is empty if there is only a single region.
 
-`blobs_begun_hlc` is a timestamp of the log at which the command's new blobs did not exist yet. It
-is 0 if the command has no new blobs (`rucket.state.rules.abandoned_blobs`).
+`blobs_begun_hlc` is a log timestamp at which the command's new blobs did not exist yet. It is 0 if
+the command has no new blobs (`rucket.state.rules.abandoned_blobs`).
 """
 
 from __future__ import annotations
@@ -57,11 +57,11 @@ if TYPE_CHECKING:
 
 
 class WriteCondition(Record, frozen=True):
-    """When a write may happen. Entity tags without quotes; ``*`` stands for any object.
+    """The preconditions of a write. ETags are unquoted, and ``*`` matches any object.
 
     Attributes:
-        if_match: the current object must have one of these.
-        if_none_match: the current object must have none of these.
+        if_match: The current object must have one of these ETags.
+        if_none_match: The current object must have none of these ETags.
     """
 
     if_match: tuple[str, ...] = ()
@@ -69,8 +69,9 @@ class WriteCondition(Record, frozen=True):
 
 
 class DeleteCondition(Record, frozen=True):
-    """When a delete may happen; None asks nothing. Source: S3 API, DeleteObject, If-Match,
-    x-amz-if-match-size, x-amz-if-match-last-modified-time.
+    """The preconditions of a delete. A field of None imposes no condition.
+
+    Source: S3 API, DeleteObject (If-Match, x-amz-if-match-size, x-amz-if-match-last-modified-time).
     """
 
     if_match: str | None = None
@@ -79,9 +80,9 @@ class DeleteCondition(Record, frozen=True):
 
 
 class CreateBucket(Record, frozen=True, tag=1):
-    """Makes a bucket; a no-op for a bucket that its owner makes again.
+    """Creates a bucket. Has no effect if the same owner already has the bucket.
 
-    `versioning` and `configurations`: as in `BucketInfo`, from the beginning.
+    `versioning` and `configurations` are the initial values of those fields in `BucketInfo`.
     """
 
     commit_id: Id
@@ -95,7 +96,7 @@ class CreateBucket(Record, frozen=True, tag=1):
 
 
 class DeleteBucket(Record, frozen=True, tag=2):
-    """Removes an empty bucket and the uploads pending in it."""
+    """Deletes an empty bucket and its incomplete uploads."""
 
     commit_id: Id
     bucket_id: BucketNumber
@@ -104,13 +105,15 @@ class DeleteBucket(Record, frozen=True, tag=2):
 
 
 class PutObject(Record, frozen=True, tag=3):
-    """Makes a new current version of an object. `commit_id` is its version id.
+    """Creates a new current version of an object, with `commit_id` as the version ID.
 
-    `shares_blobs` says that the blobs of `content` belong to another object already (CopyObject):
-    if one of them is no longer in use, the source has changed and the command is rejected.
-    `bucket_name` and `is_copy` are for events of the object (`rucket.state.events`). `versioning`
-    is that of the bucket as the gateway saw it: where it has changed, the command is rejected and
-    the gateway looks again.
+    `shares_blobs` indicates that the blobs of `content` already belong to another object
+    (CopyObject). If any such blob is no longer in use, the source has changed and the command is
+    rejected.
+
+    `bucket_name` and `is_copy` are used for events (`rucket.state.events`). `versioning` is the
+    bucket's versioning state as seen by the gateway. If that state has changed, the command is
+    rejected and the gateway retries.
     """
 
     commit_id: Id
@@ -128,15 +131,16 @@ class PutObject(Record, frozen=True, tag=3):
 
 
 class DeleteObject(Record, frozen=True, tag=4):
-    """Deletes an object. Deleting a missing one succeeds, unless it was to have a certain entity
-    tag.
+    """Deletes an object. Deleting a missing object succeeds, unless the condition requires an ETag.
 
-    With a `version`, that one goes for good. Without, the current version goes where the bucket has
-    no versioning; where it has, a delete marker comes on top, whose version id is `commit_id` and
-    whose owner is `requester_id`. `versioning`: see `PutObject`. `bypasses_governance` says that
-    the requester may remove versions locked in governance mode, and asks for it. `asked_at_ms` is
-    the wall clock at that time, 0 where no version is to go for good: stamps stay ahead of a clock
-    that was wrong once, so a lock ends only when both say so.
+    If `version` is set, that version is permanently deleted. Otherwise, an unversioned bucket
+    deletes the current version. A versioned bucket adds a delete marker with `commit_id` as its
+    version ID and `requester_id` as its owner. See `PutObject` for `versioning`.
+
+    `bypasses_governance` indicates that the requester is allowed to bypass governance retention and
+    has asked to do so. `asked_at_ms` is the wall-clock time of the request, or 0 if no version is
+    permanently deleted. A retention expires only when both this time and the HLC timestamp have
+    passed it, because the HLC stays ahead after a clock error.
     """
 
     commit_id: Id
@@ -153,7 +157,7 @@ class DeleteObject(Record, frozen=True, tag=4):
 
 
 class CreateMultipartUpload(Record, frozen=True, tag=5):
-    """Starts an upload. `commit_id` is its upload id."""
+    """Starts a multipart upload, with `commit_id` as the upload ID."""
 
     commit_id: Id
     bucket_id: BucketNumber
@@ -162,7 +166,10 @@ class CreateMultipartUpload(Record, frozen=True, tag=5):
 
 
 class PutPart(Record, frozen=True, tag=6):
-    """Adds a part to an upload, over one of the same number. `commit_id` is its version id."""
+    """Adds a part to an upload, replacing any part with the same number.
+
+    `commit_id` becomes the version ID of the part.
+    """
 
     commit_id: Id
     bucket_id: BucketNumber
@@ -176,18 +183,18 @@ class PutPart(Record, frozen=True, tag=6):
 
 
 class ChosenPart(Record, frozen=True):
-    """A part that goes into the object, as the gateway saw it."""
+    """A part selected for the final object, identified as the gateway saw it."""
 
     part_number: PartNumber
     version_id: bytes
 
 
 class CompleteMultipartUpload(Record, frozen=True, tag=7):
-    """Makes an object of the parts of an upload. `commit_id` is its version id.
+    """Assembles an object from the parts of an upload, with `commit_id` as the version ID.
 
-    `metadata` and `content` were put together from the parts in `parts`; if one of them has been
-    replaced since, the command is rejected and the gateway looks again. `parts_digest` stands for
-    the request's list of parts: the same request, repeated later, gets the same answer.
+    `metadata` and `content` were built from `parts`. If any of those parts has since been replaced,
+    the command is rejected and the gateway retries. `parts_digest` identifies the request's part
+    list, so that a repeated request gets the same response.
     """
 
     commit_id: Id
@@ -205,7 +212,7 @@ class CompleteMultipartUpload(Record, frozen=True, tag=7):
 
 
 class AbortMultipartUpload(Record, frozen=True, tag=8):
-    """Ends an upload and gives up its parts."""
+    """Aborts an upload and releases its parts."""
 
     commit_id: Id
     bucket_id: BucketNumber
@@ -214,7 +221,7 @@ class AbortMultipartUpload(Record, frozen=True, tag=8):
 
 
 class PutUser(Record, frozen=True, tag=9):
-    """Makes a user, or changes one that exists; `must_be_new` says which is meant."""
+    """Creates a user if `must_be_new` is set, and otherwise updates an existing user."""
 
     commit_id: Id
     user: User
@@ -223,7 +230,7 @@ class PutUser(Record, frozen=True, tag=9):
 
 
 class DeleteUser(Record, frozen=True, tag=10):
-    """Removes a user who owns no bucket, with all access keys."""
+    """Deletes a user who owns no buckets, along with the user's access keys."""
 
     commit_id: Id
     name: str
@@ -231,7 +238,7 @@ class DeleteUser(Record, frozen=True, tag=10):
 
 
 class PutAccessKey(Record, frozen=True, tag=11):
-    """Gives a user another access key. One that exists already is never taken over."""
+    """Adds an access key to a user. An existing access key is never reassigned."""
 
     commit_id: Id
     access_key: AccessKey
@@ -239,7 +246,7 @@ class PutAccessKey(Record, frozen=True, tag=11):
 
 
 class DeleteAccessKey(Record, frozen=True, tag=12):
-    """Takes an access key away."""
+    """Deletes an access key."""
 
     commit_id: Id
     user_name: str
@@ -248,18 +255,19 @@ class DeleteAccessKey(Record, frozen=True, tag=12):
 
 
 class ForgetGarbage(Record, frozen=True, tag=13):
-    """Forgets unreferenced blobs, which have been removed from the devices."""
+    """Removes blobs from the garbage list after they have been deleted from the devices."""
 
     commit_id: Id
     blob_ids: tuple[bytes, ...]
 
 
 class RewrapDataKey(Record, frozen=True, tag=14):
-    """Puts an object's data key under another master key; its bytes stay as they are.
+    """Rewraps an object's data key with another master key. The object data does not change.
 
-    Only a row that still has the record `expected` gets `record`. With an `upload_id`, it is that
-    of a pending upload, and `version_id` is empty. `hlc` is the version's stamp; 0, from before
-    there were versions, means the current one.
+    The encryption record is replaced by `record` only if it still equals `expected`. If `upload_id`
+    is set, the command applies to that incomplete upload and `version_id` is empty. `hlc` is the
+    timestamp of the version. Commands that predate versioning have 0, which means the current
+    version.
     """
 
     commit_id: Id
@@ -273,9 +281,9 @@ class RewrapDataKey(Record, frozen=True, tag=14):
 
 
 class PutBucketConfiguration(Record, frozen=True, tag=15):
-    """Gives a bucket an S3 document in place of the one it had under this name; None takes it away.
+    """Sets a bucket's configuration document, or deletes it if `document` is None.
 
-    `configuration` is a name in `BucketInfo.configurations`.
+    `configuration` is a key of `BucketInfo.configurations`.
     """
 
     commit_id: Id
@@ -287,7 +295,7 @@ class PutBucketConfiguration(Record, frozen=True, tag=15):
 
 
 class PutBucketVersioning(Record, frozen=True, tag=16):
-    """Enables versioning of a bucket, or suspends it."""
+    """Enables or suspends versioning on a bucket."""
 
     commit_id: Id
     bucket_id: BucketNumber
@@ -297,8 +305,9 @@ class PutBucketVersioning(Record, frozen=True, tag=16):
 
 
 class ObjectChanges(Record, frozen=True):
-    """Changes of a version in place; None leaves an attribute as it is. A `retention` without a
-    mode takes the retention away.
+    """In-place changes to a version. A field of None leaves the attribute unchanged.
+
+    A `retention` without a mode removes the retention.
     """
 
     tags: dict[str, str] | None = None
@@ -309,11 +318,11 @@ class ObjectChanges(Record, frozen=True):
 
 
 class ChangeObject(Record, frozen=True, tag=17):
-    """Changes a version in place; bytes and Last-Modified stay.
+    """Modifies a version in place, without changing its data or Last-Modified.
 
     Attributes:
-        version: None for the newest.
-        bypasses_governance, asked_at_ms: see `DeleteObject`.
+        version: The version to modify, or None for the newest version.
+        bypasses_governance, asked_at_ms: See `DeleteObject`.
     """
 
     commit_id: Id
@@ -328,10 +337,10 @@ class ChangeObject(Record, frozen=True, tag=17):
 
 
 class MoveContent(Record, frozen=True, tag=18):
-    """Moves a version to other blobs, maybe in another storage class.
+    """Moves a version to different blobs, optionally in a different storage class.
 
-    Only a version that still has the content `expected` gets `content`, whose blobs are new or were
-    its own before.
+    The command applies only if the version's content still equals `expected`. Each blob in
+    `content` is either new or already belonged to the version.
     """
 
     commit_id: Id
@@ -345,24 +354,23 @@ class MoveContent(Record, frozen=True, tag=18):
 
 
 class ClearLeftovers(Record, frozen=True, tag=19):
-    """Removes some of the rows that commands left because they would have taken too long."""
+    """Processes a batch of deferred deletions that earlier commands left behind."""
 
     commit_id: Id
 
 
 class RenameObject(Record, frozen=True, tag=20):
-    """Gives an object another key, in place of any object that has it, in a bucket without
-    versions.
+    """Renames an object in an unversioned bucket, replacing any object at the new key.
 
-    Conditions have been judged by the gateway's snapshot: where one of the two objects has been
-    replaced by now, the command is rejected and the gateway looks again. Last-Modified stays, as
-    all else.
+    The gateway evaluates the conditions against its snapshot. If either object has since been
+    replaced, the command is rejected and the gateway retries. Last-Modified and all other metadata
+    are preserved.
 
     Attributes:
-        source_key, source: the renamed object.
-        replaced: the object that had `key`; None for none.
-        placement_group: that of `key`.
-        size_bytes, etag, owner_id: of the object, for its event.
+        source_key, source: The object to rename.
+        replaced: The existing object at `key`, or None.
+        placement_group: The placement group of `key`.
+        size_bytes, etag, owner_id: Properties of the object, used for the event.
     """
 
     commit_id: Id
@@ -380,9 +388,10 @@ class RenameObject(Record, frozen=True, tag=20):
 
 
 class ChangeClusterNode(Record, frozen=True, tag=21):
-    """Adds a node to the cluster, or changes one: None leaves a field as it is. Of a node that is
-    gone only the state can be changed. A node's own description has an address and no state. The
-    last two fields need cluster version 3.
+    """Adds a node to the cluster or updates a node. A field of None is left unchanged.
+
+    For a removed node, only the state can be changed. When a node registers itself, the command has
+    an address and no state. The last two fields require cluster version 3.
     """
 
     commit_id: Id
@@ -397,32 +406,34 @@ class ChangeClusterNode(Record, frozen=True, tag=21):
 
 
 class PauseMoving(Record, frozen=True, tag=22):
-    """Pauses or resumes the moving of misplaced blobs that have enough copies."""
+    """Pauses or resumes the rebalancing of misplaced blobs that have enough replicas."""
 
     commit_id: Id
     is_paused: bool
 
 
 class ForgetCluster(Record, frozen=True, tag=23):
-    """Removes all that is known of the nodes of the cluster: it has ended, or begins anew."""
+    """Removes all membership information when the cluster is dissolved or bootstrapped again."""
 
     commit_id: Id
 
 
 class StreamNote(Record, frozen=True):
-    """A note of a stream; None forgets it."""
+    """A key-value note of a stream. A value of None deletes the note."""
 
     key: bytes
     value: bytes | None
 
 
 class NoteStream(Record, frozen=True, tag=24):
-    """Notes the position of a stream that follows the log for receivers outside, and its notes. So
-    any node of a cluster can go on with it.
+    """Records the position and notes of a stream that follows the log for external consumers.
+
+    Any node of the cluster can then resume the stream.
 
     Attributes:
-        position: None leaves it where it is.
-        only_advances: from cluster version 4 on, a position behind the stored one is ignored.
+        position: The new position, or None to leave the position unchanged.
+        only_advances: Ignore a position that is behind the stored position. Requires cluster
+            version 4.
     """
 
     commit_id: Id
@@ -433,16 +444,18 @@ class NoteStream(Record, frozen=True, tag=24):
 
 
 class EndStream(Record, frozen=True, tag=25):
-    """Forgets a stream: the log is no longer kept for it."""
+    """Deletes a stream, so that the log is no longer retained for it."""
 
     commit_id: Id
     name: str
 
 
 class MergeVersion(Record, frozen=True, tag=26):
-    """Puts a version of another region, or a delete marker, at its place by its stamp. With an
-    `upload_id`, `content` is that of its parts (`rucket.state.commands.PutPart`), and the upload,
-    called `upload_key`, ends. A version that has lost against a `winner` is kept hidden.
+    """Inserts a version or delete marker from another region, ordered by its timestamp.
+
+    If `upload_id` is set, `content` refers to the parts of that upload
+    (`rucket.state.commands.PutPart`), and the upload at `upload_key` is ended. A version that has
+    lost to a `winner` is stored as a hidden conflict.
     """
 
     commit_id: Id
@@ -458,9 +471,9 @@ class MergeVersion(Record, frozen=True, tag=26):
 
 
 class MergeRemoval(Record, frozen=True, tag=27):
-    """Removes a version that was removed for good in another region.
+    """Deletes a version that was permanently deleted in another region.
 
-    `version` is `NULL_VERSION` for objects of a bucket without versions.
+    `version` is `NULL_VERSION` for objects in an unversioned bucket.
     """
 
     commit_id: Id
@@ -472,9 +485,9 @@ class MergeRemoval(Record, frozen=True, tag=27):
 
 
 class MergeBucket(Record, frozen=True, tag=28):
-    """Brings a bucket to its state in another region, as far as that is newer.
+    """Merges the state of a bucket from another region, keeping whichever parts are newer.
 
-    `is_needed` says that there are objects in it: then it comes back where it was removed.
+    `is_needed` indicates that the bucket contains objects, which restores a locally deleted bucket.
     """
 
     commit_id: Id
@@ -483,10 +496,11 @@ class MergeBucket(Record, frozen=True, tag=28):
 
 
 class MergeUser(Record, frozen=True, tag=29):
-    """Makes, changes or removes (None) a user as another region did at `changed_hlc`.
+    """Applies another region's change to a user at `changed_hlc`. A `user` of None is a deletion.
 
-    `removed` says by canonical id when users of that name were removed, with all access keys.
-    `facts` are merged one by one from cluster version 4 on, and ignored before.
+    `removed` maps canonical IDs to the times at which users of this name were deleted with their
+    access keys. `facts` are merged individually from cluster version 4, and are ignored before
+    that.
     """
 
     commit_id: Id
@@ -498,7 +512,7 @@ class MergeUser(Record, frozen=True, tag=29):
 
 
 class MergeAccessKey(Record, frozen=True, tag=30):
-    """The same for an access key, which the user with this canonical id has."""
+    """Applies another region's change to an access key of the user with `canonical_id`."""
 
     commit_id: Id
     access_key_id: str
@@ -508,21 +522,21 @@ class MergeAccessKey(Record, frozen=True, tag=30):
 
 
 class JoinRegions(Record, frozen=True, tag=31):
-    """Joins this region to others, by its name among them; an empty `name` ends that."""
+    """Joins multi-region replication under the given region name. An empty `name` leaves it."""
 
     commit_id: Id
     name: str
 
 
 class ForgottenRow(Record, frozen=True):
-    """A row by its key; only while it is the one that was noted at `noted_hlc`."""
+    """Identifies a row by key. Matches only if the row was recorded at `noted_hlc`."""
 
     key: bytes
     noted_hlc: Hlc
 
 
 class ForgetHistory(Record, frozen=True, tag=32):
-    """Removes tombstones that no region needs, and conflicts that were kept long enough."""
+    """Removes tombstones that no region needs, and conflicts that have expired."""
 
     commit_id: Id
     tombstones: tuple[ForgottenRow, ...] = ()
@@ -530,13 +544,13 @@ class ForgetHistory(Record, frozen=True, tag=32):
 
 
 class MoveExtent(Record, frozen=True, tag=33):
-    """Has a row name another blob for some of its bytes; all else of it stays.
+    """Points a row at a different blob for one extent, and changes nothing else.
 
-    Only a row that names `extent` still gets `moved`, with the same bytes, in its place.
+    The command applies only if the row still references `extent`. `moved` contains the same bytes.
 
     Attributes:
         table: OBJECTS, OBJECT_VERSIONS, PARTS or CONFLICTS.
-        shares_blobs: see `PutObject`.
+        shares_blobs: See `PutObject`.
     """
 
     commit_id: Id
@@ -549,17 +563,16 @@ class MoveExtent(Record, frozen=True, tag=33):
 
 
 class RaiseClusterVersion(Record, frozen=True, tag=34):
-    """Has the rules of a later cluster version count (`rucket.state.cluster_version`). Every node
-    knows them.
-    """
+    """Activates a cluster version that all nodes support (`rucket.state.cluster_version`)."""
 
     commit_id: Id
     version: Annotated[int, msgspec.Meta(ge=0, lt=1 << 16)]
 
 
 class DeclarePlacement(Record, frozen=True, tag=35):
-    """Declares the placement in the configuration of a node. The cluster's changes once all nodes
-    declare the same.
+    """Declares the placement that a node is configured with.
+
+    The cluster's placement changes once all nodes declare the same placement.
     """
 
     commit_id: Id
@@ -568,10 +581,12 @@ class DeclarePlacement(Record, frozen=True, tag=35):
 
 
 class GiveBucket(Record, frozen=True, tag=36):
-    """Hands a bucket over, with all objects in it, also those of other owners. Grants by ACLs end.
+    """Transfers a bucket and all its objects, whoever owns them, to a new owner.
+
+    ACL grants no longer apply afterwards.
 
     Attributes:
-        ownership: the document that makes the bucket's owner the owner of all its objects.
+        ownership: The ownership controls document that makes the bucket owner own all objects.
     """
 
     commit_id: Id
@@ -660,28 +675,28 @@ _PREFIX = bytes([COMMAND_FORMAT_VERSION])
 _encoder = msgspec.msgpack.Encoder()
 _decode = msgspec.msgpack.Decoder(Command).decode
 _decoders: dict[int, Callable[[memoryview], Command]] = {1: _decode, 2: _decode}
-"""By format_version: the decoder of its commands. Those of 1 and 2 look the same, but differ in
-long removals (`rucket.state.deferred_deletions`).
+"""The decoder for each `format_version`. Versions 1 and 2 have the same encoding, but handle large
+deletions differently (`rucket.state.deferred_deletions`).
 """
 
 _newest_tag = max(kind.__struct_config__.tag for kind in get_args(Command))
 
 
 class MalformedCommandError(ValueError):
-    """The bytes aren't a command."""
+    """The payload is not a valid command."""
 
 
 def encode_command(command: Record) -> bytes:
-    """One byte of format_version, then the command as MessagePack."""
+    """Encodes a command as a `format_version` byte followed by MessagePack."""
     return _PREFIX + _encoder.encode(command)
 
 
 def decode_command(payload: bytes | memoryview) -> Command:
-    """The command that `encode_command` made `payload` of.
+    """Decodes a payload that `encode_command` produced.
 
     Raises:
-        UnknownFormatError: a newer Rucket wrote it.
-        MalformedCommandError: it isn't a command.
+        UnknownFormatError: The command was written by a newer version of Rucket.
+        MalformedCommandError: The payload is not a valid command.
     """
     if not payload:
         raise MalformedCommandError("an empty payload is no command")

@@ -1,9 +1,11 @@
-"""Leftovers, which a command would take too long to remove: the parts of a large upload, the
-uploads of a bucket, the many blobs of an object. They are noted in LEFTOVERS, and `ClearLeftovers`
-removes them step by step, so that the node answers others in between.
+"""Deferred deletions, for removals that would take too long within a single command.
 
-No request can find leftovers: the row that led to them (of the bucket, the upload or the object) is
-gone. They still count as naming their blobs.
+Examples are the parts of a large upload, the uploads of a bucket, and the blobs of a very large
+object. A command records such work in LEFTOVERS. `ClearLeftovers` then processes it in small steps,
+so that the node can serve other requests in between.
+
+Requests cannot reach these rows, because the parent bucket, upload or object row is already gone.
+The rows still count as references to their blobs.
 """
 
 from __future__ import annotations
@@ -28,23 +30,24 @@ if TYPE_CHECKING:
     from rucket.ports.index import Transaction
 
 REMOVAL_LIMITS = {1: sys.maxsize, 2: 100}
-"""By the format_version of a command: about how many rows and references it removes. Commands of
-format 1 left nothing, and a log of them has to make the same rows for ever. A hundred take a few
-milliseconds, in which the node answers no other request.
+"""Approximate number of rows and references that a command removes, by `format_version`.
+
+Format 1 commands defer nothing, and replaying them must always produce the same rows. Removing 100
+rows takes a few milliseconds, during which the node serves no other request.
 """
 
 _CONTENTS_PER_LIMIT = 10
-"""Objects are deleted a thousand at a time: one of them may take but a tenth of the limit."""
+"""Objects are deleted up to 1,000 at a time, so each object may use only a tenth of the limit."""
 
 _ROWS_PER_SCAN = 1000
 _EXTENTS_PER_ROW = 100
 
 
 class Removal:
-    """The removals of one command, and its leftovers.
+    """Performs the removals of a single command and defers those that exceed the limit.
 
     Args:
-        limit: see `REMOVAL_LIMITS`.
+        limit: See `REMOVAL_LIMITS`.
     """
 
     def __init__(self, hlc: int, transaction: Transaction, limit: int) -> None:
@@ -54,9 +57,9 @@ class Removal:
         self._left = limit
 
     def give_up(self, content: Content, row_id: bytes) -> None:
-        """Releases the blobs of a row that is gone, or leaves them all if they are many.
+        """Releases the blobs of a deleted row, or defers all of them if there are too many.
 
-        `row_id` is one that no other row has which the same command gives up.
+        `row_id` must be unique among the rows that the same command releases.
         """
         extents = content.extents
         if not extents:
@@ -73,7 +76,7 @@ class Removal:
             self._left -= 1
 
     def give_up_parts(self, upload_id: bytes) -> None:
-        """Removes the parts of an upload that has ended."""
+        """Removes the parts of a completed or aborted upload."""
         start, stop = parts_range(upload_id)
         while self._left > 0:
             wanted = min(self._left, _ROWS_PER_SCAN)
@@ -91,7 +94,7 @@ class Removal:
         self._transaction.put(Table.LEFTOVERS, left_rows_key(Table.PARTS, upload_id), b"")
 
     def give_up_uploads(self, prefix: bytes) -> None:
-        """Removes the uploads of a bucket that is gone, whose keys begin with `prefix`."""
+        """Removes the uploads of a deleted bucket, whose row keys start with `prefix`."""
         while self._left > 0:
             uploads = self._transaction.scan(Table.UPLOADS, prefix, prefix_end(prefix), 1)
             if not uploads:
@@ -103,7 +106,7 @@ class Removal:
         self._transaction.put(Table.LEFTOVERS, left_rows_key(Table.UPLOADS, prefix), b"")
 
     def clear_leftovers(self) -> bool:
-        """Removes some leftovers; returns whether there were any."""
+        """Processes a batch of deferred deletions. Returns whether there were any."""
         found = False
         while self._left > 0:
             leftovers = self._transaction.scan(Table.LEFTOVERS, b"", None, 1)

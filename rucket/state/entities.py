@@ -1,10 +1,10 @@
-"""Replicated entities: how a kind is declared, and how its rows are stored and merged. Pure.
+"""Declaration, storage and merging of replicated entities. No I/O.
 
 ::
 
     ENTITIES   kind (u16), ordered(owner), name   Entity
 
-Every entity is merged on its own, so a write to one entity never undoes a write to another. A
+Every entity is merged independently, so a write never undoes a write to a different entity. A
 deletion leaves a tombstone. `rucket.state.entity_kinds` lists the declarations.
 """
 
@@ -36,12 +36,14 @@ _KIND = struct.Struct(">H")
 
 
 def latest_or_deleted(entity: Entity) -> tuple[int, int, bool, bytes]:
-    """Merge rule: the last write wins, and a deletion wins a tie. Use it for grants."""
+    """Merge rule in which the last write wins and a deletion wins a tie. Use this for grants."""
     return entity.hlc, entity.inferred_hlc, entity.value is None, entity.value or b""
 
 
 def latest_or_present(entity: Entity) -> tuple[int, int, bool, bytes]:
-    """Merge rule: the last write wins, and a deletion loses a tie. Use it for restrictions."""
+    """Merge rule in which the last write wins and a deletion loses a tie. Use this for
+    restrictions.
+    """
     return entity.hlc, entity.inferred_hlc, entity.value is not None, entity.value or b""
 
 
@@ -50,13 +52,13 @@ class EntityKind(Generic[T]):
     """The declaration of a kind of entity.
 
     Attributes:
-        number: identifies the kind on disk and in messages. Never reuse a number.
-        name: identifies the kind in reports.
-        key_parts: what the owner and, if the kind has one, the name of a key mean.
-        codec: encodes the values.
-        merge_rule: ranks the states of one entity. The state with the highest rank wins, so the
-            result does not depend on the order in which states arrive.
-        since_version: the first cluster version that knows the kind.
+        number: Identifies the kind on disk and in messages. Never reuse a number.
+        name: Identifies the kind in reports.
+        key_parts: Labels for the owner part of a key and, if present, the name part.
+        codec: Encodes the values.
+        merge_rule: Ranks the states of an entity. The highest rank wins, so the result does not
+            depend on the order in which states arrive.
+        since_version: The first cluster version that supports the kind.
     """
 
     number: int
@@ -67,21 +69,23 @@ class EntityKind(Generic[T]):
     since_version: int = ENTITIES_VERSION
 
     def key(self, owner: str, name: str = "") -> EntityKey:
-        """The key of an entity of this kind."""
+        """Returns the key of an entity of this kind."""
         return EntityKey(self.number, owner, name)
 
     def write(self, owner: str, value: T | None, name: str = "") -> EntityWrite:
-        """A write for `PutEntities`. A `value` of None deletes the entity."""
+        """Builds a write for `PutEntities`. A `value` of None deletes the entity."""
         encoded = None if value is None else self.codec.encode(value)
         return EntityWrite(self.key(owner, name), encoded)
 
     def get(self, snapshot: Snapshot, owner: str, name: str = "") -> T | None:
-        """The value of an entity, or None if it does not exist or was deleted."""
+        """Returns the value of an entity, or None if it does not exist or was deleted."""
         entity = find_entity(snapshot, self.key(owner, name))
         return None if entity is None or entity.value is None else self.codec.decode(entity.value)
 
     def entities_of(self, snapshot: Snapshot, owner: str) -> list[Entity]:
-        """All entities of this kind that belong to `owner`, by name, including tombstones."""
+        """Returns the entities of this kind that belong to `owner`, by name, including
+        tombstones.
+        """
         prefix = entity_row_key(self.key(owner))
         rows = snapshot.scan(Table.ENTITIES, prefix, prefix_end(prefix), sys.maxsize)
         return [ENTITY.decode(value) for _, value in rows]
@@ -96,12 +100,12 @@ class EntityKind(Generic[T]):
 
 
 def has_entities(snapshot: Snapshot) -> bool:
-    """Whether the cluster version in force allows entities."""
+    """Returns whether the active cluster version supports entities."""
     return cluster_version(snapshot) >= ENTITIES_VERSION
 
 
 def kind_prefix(number: int) -> bytes:
-    """The prefix of the keys of all ENTITIES rows of a kind."""
+    """Returns the key prefix of all ENTITIES rows of a kind."""
     return _KIND.pack(number)
 
 
@@ -117,16 +121,16 @@ def key_of_entity_row(row_key: bytes) -> EntityKey:
 
 
 def find_entity(snapshot: Snapshot, key: EntityKey) -> Entity | None:
-    """The state of an entity, which may be a tombstone. None if it was never written."""
+    """Returns the state of an entity, which may be a tombstone, or None if it was never written."""
     value = snapshot.get(Table.ENTITIES, entity_row_key(key))
     return None if value is None else ENTITY.decode(value)
 
 
 def put_entity(transaction: Transaction, entity: Entity) -> None:
-    """Stores an entity, whatever its stored state is."""
+    """Stores an entity unconditionally."""
     transaction.put(Table.ENTITIES, entity_row_key(entity.key), ENTITY.encode(entity))
 
 
 def forget_entity(transaction: Transaction, key: EntityKey) -> None:
-    """Removes a row and leaves no tombstone. Another row must keep it from coming back."""
+    """Removes an entity without leaving a tombstone. Another row must prevent its resurrection."""
     transaction.delete(Table.ENTITIES, entity_row_key(key))

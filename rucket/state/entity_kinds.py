@@ -33,7 +33,7 @@ class View(Protocol):
     """
 
     def check(self, snapshot: Snapshot, writes: Sequence[EntityWrite]) -> Rejected | None:
-        """The reason to reject a client's writes, if there is one."""
+        """Returns the reason to reject a client's writes, or None if they are valid."""
         ...
 
     def write(self, entities: Sequence[Entity], region: str, transaction: Transaction) -> None:
@@ -45,7 +45,7 @@ class View(Protocol):
         ...
 
     def problems(self, snapshot: Snapshot, entity: Entity) -> list[str]:
-        """The contradictions between an entity and the derived rows."""
+        """Returns the inconsistencies between an entity and the derived rows."""
         ...
 
 
@@ -56,15 +56,15 @@ KINDS: Final[dict[int, EntityKind[Any]]] = {
 """All kinds, by number."""
 
 VIEWS: Final[dict[int, View]] = dict.fromkeys(USER_KINDS, UserView())
-"""The view of each kind that has one, by the kind's number."""
+"""The views, keyed by kind number. Not every kind has a view."""
 
 
 def decode_value(key: EntityKey, value: bytes | None) -> object:
-    """The decoded value of an entity, or None for a tombstone.
+    """Decodes the value of an entity. Returns None for a tombstone.
 
     Raises:
-        UnknownFormatError: a newer release declared the kind or encoded the value.
-        CorruptionError: the key or the value does not match the declaration.
+        UnknownFormatError: A newer release declared the kind or encoded the value.
+        CorruptionError: The key or the value does not match the declaration.
     """
     kind = KINDS.get(key.kind)
     if kind is None:
@@ -75,7 +75,7 @@ def decode_value(key: EntityKey, value: bytes | None) -> object:
 
 
 def is_storable(entity: Entity | EntityWrite, version: int) -> bool:
-    """Whether an entity matches a declaration that cluster version `version` knows."""
+    """Returns whether an entity matches a declaration that cluster version `version` supports."""
     try:
         decode_value(entity.key, entity.value)
     except (CorruptionError, UnknownFormatError):
@@ -84,7 +84,7 @@ def is_storable(entity: Entity | EntityWrite, version: int) -> bool:
 
 
 def newest_version_stored(snapshot: Snapshot) -> int:
-    """The cluster version that is needed to store all entities of an index, or 0 if it has none."""
+    """Returns the cluster version that the entities in an index require, or 0 if there are none."""
     versions = [
         kind.since_version
         for number, kind in KINDS.items()

@@ -1,7 +1,7 @@
-"""Events: messages from the log to receivers outside. Pure.
+"""Derives event notifications from log entries. No I/O.
 
-An event follows from a command that changed something, its place and its stamp; so the same log
-always tells the same events, in the same order.
+An event depends only on an effective command and the command's position and timestamp. The same log
+therefore always produces the same events in the same order.
 """
 
 from __future__ import annotations
@@ -33,8 +33,9 @@ if TYPE_CHECKING:
 
 @enum.unique
 class EventKind(enum.Enum):
-    """The kinds of events, by their names in the JSON of S3 event notifications. Source: S3 User
-    Guide, "Supported event types"; S3 has no names for events of buckets.
+    """The event types, with their names in S3 event notifications.
+
+    Source: S3 User Guide, "Supported event types". S3 has no equivalent of the bucket events.
     """
 
     OBJECT_PUT = "ObjectCreated:Put"
@@ -52,17 +53,17 @@ class EventKind(enum.Enum):
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """An event.
+    """An event notification.
 
     Attributes:
-        sequence_number: the place of its command in the log.
-        hlc: the stamp: events of one key are in its order.
-        commit_id: of the command, 16 bytes.
-        key: of the object; empty for an event of a bucket.
-        size_bytes, etag: of an object that was made.
-        owner_id: canonical id of the owner of a new object or bucket; empty if there is none.
-        version_id: as clients see it; empty where the bucket has no versions.
-        renamed_from: the key that the object had before; empty if it is new.
+        sequence_number: The log position of the command.
+        hlc: The HLC timestamp, which orders the events of a key.
+        commit_id: The 16-byte commit ID of the command.
+        key: The object key. Empty for a bucket event.
+        size_bytes, etag: The size and ETag of a created object.
+        owner_id: Canonical ID of the owner of a new object or bucket, or an empty string.
+        version_id: The version ID that clients see. Empty for an unversioned bucket.
+        renamed_from: The previous key of a renamed object, or an empty string.
     """
 
     kind: EventKind
@@ -79,11 +80,11 @@ class Event:
 
 
 def event_of(entry: LogEntry) -> Event | None:
-    """The event of an effective command; None for commands without one.
+    """Returns the event for an effective command, or None if the command produces no event.
 
     Raises:
-        UnknownFormatError: a newer Rucket wrote the command.
-        MalformedCommandError: it isn't one.
+        UnknownFormatError: The command was written by a newer version of Rucket.
+        MalformedCommandError: The entry is not a valid command.
     """
     command = decode_command(entry.payload)
     place = entry.sequence_number, entry.hlc, command.commit_id
@@ -129,7 +130,7 @@ def event_of(entry: LogEntry) -> Event | None:
 
 
 def _version_merged(place: tuple[int, int, bytes], command: MergeVersion) -> Event:
-    """Versions from another region have events here as well, as replicas have in S3."""
+    """Returns the event for a version from another region. S3 also emits events for replicas."""
     metadata = command.metadata
     is_marker = metadata.is_delete_marker
     return Event(
@@ -145,7 +146,7 @@ def _version_merged(place: tuple[int, int, bytes], command: MergeVersion) -> Eve
 
 
 def _id_of(version: VersionName | None) -> str:
-    """Of the version that a command names; empty for the newest one."""
+    """Formats the ID of the version that a command specifies. Empty if it specifies none."""
     if version is None:
         return ""
     is_null = version == NULL_VERSION
@@ -153,14 +154,14 @@ def _id_of(version: VersionName | None) -> str:
 
 
 def _version_id(versioning: str, hlc: int, version_id: bytes) -> str:
-    """Of the version that a command makes."""
+    """Formats the ID of the version that a command creates."""
     if not versioning:
         return ""
     return format_version_id(hlc, version_id, is_null_version=versioning != VERSIONING_ENABLED)
 
 
 def _object_changed(place: tuple[int, int, bytes], command: ChangeObject) -> Event | None:
-    """S3 tells of tags, ACLs and restores, and of nothing else that changes in place."""
+    """Returns the event for an in-place change. S3 reports only tag, ACL and restore changes."""
     changes = command.changes
     if changes.tags is not None:
         kind = EventKind.TAGS_PUT if changes.tags else EventKind.TAGS_DELETED

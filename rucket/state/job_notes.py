@@ -1,12 +1,12 @@
-"""The switches of jobs: pauses, and the last start by hand.
+"""Operator controls for jobs: the paused state and the last manual start.
 
-That of `rebalance` is a row of its own. All others are notes of a stream that has no position, so
-that no log is kept for it:
+The paused state of `rebalance` has its own row. All other controls are notes of a stream that has
+no position, so the stream does not pin the log.
 
 ::
 
     STREAMS   ordered("jobs"), "paused/" name   empty
-              ordered("jobs"), "start/" name    a token, another one each time
+              ordered("jobs"), "start/" name    a token that changes with each start
 """
 
 from __future__ import annotations
@@ -31,10 +31,10 @@ _NOTES_MAX: Final = 1000
 
 
 class JobSwitches(NamedTuple):
-    """The switches, as operators have set them.
+    """The job controls that operators have set.
 
     Attributes:
-        starts: the token of the last start by hand, by name.
+        starts: The token of the last manual start, by job name.
     """
 
     paused: frozenset[str] = frozenset()
@@ -42,7 +42,7 @@ class JobSwitches(NamedTuple):
 
 
 def job_switches(snapshot: Snapshot) -> JobSwitches:
-    """The switches of all nodes of the cluster."""
+    """Returns the job controls, which apply to all nodes of the cluster."""
     notes = dict(stream_notes(snapshot, _STREAM, b"", _NOTES_MAX))
     paused = {key.removeprefix(_PAUSED).decode() for key in notes if key.startswith(_PAUSED)}
     if snapshot.get(Table.META, MOVING_PAUSED) is not None:
@@ -56,11 +56,11 @@ def job_switches(snapshot: Snapshot) -> JobSwitches:
 
 
 def pause_job(commit_id: bytes, name: str, *, is_paused: bool) -> NoteStream:
-    """The command that pauses a job other than `rebalance`, or has it go on."""
+    """Builds the command that pauses or resumes a job other than `rebalance`."""
     value = b"" if is_paused else None
     return NoteStream(commit_id, _STREAM, None, (StreamNote(_PAUSED + name.encode(), value),))
 
 
 def start_job(commit_id: bytes, name: str) -> NoteStream:
-    """The command that has a job run now."""
+    """Builds the command that runs a job immediately."""
     return NoteStream(commit_id, _STREAM, None, (StreamNote(_START + name.encode(), commit_id),))

@@ -1,10 +1,10 @@
-"""Keeps a deleted bucket from coming back with stale access settings. Pure.
+"""Prevents a deleted bucket from being restored with stale access settings. No I/O.
 
-A deleted bucket comes back if another region has written to it meanwhile. Its documents then get a
-new timestamp, although they are the ones that the writing region happened to have. A policy that
-the deleting region had removed or narrowed would return.
+A deleted bucket is restored if another region has written to it in the meantime. The bucket's
+documents then get a new timestamp, although they are just the versions that the writing region
+happened to have. A policy that the deleting region had removed or narrowed would return.
 
-So once a bucket has been deleted, each of its access settings is also kept as an entity with its
+Once a bucket has been deleted, each access setting is therefore also kept as an entity with its
 true timestamp. A document that was carried over takes the value of that entity.
 """
 
@@ -38,7 +38,7 @@ Settings = dict[str, tuple[int, bytes | None]]
 
 
 def last_settings(snapshot: Snapshot, bucket_name: str) -> Settings:
-    """The stored settings of all buckets that had this name."""
+    """Returns the stored settings of all buckets that had this name."""
     decode = LAST_ACCESS_SETTING.codec.decode
     return {
         entity.key.name: (entity.hlc, None if entity.value is None else decode(entity.value))
@@ -47,12 +47,12 @@ def last_settings(snapshot: Snapshot, bucket_name: str) -> Settings:
 
 
 def settings_in(state: BucketState) -> list[Entity]:
-    """The settings that a state reports, and its own documents unless they were carried over."""
+    """Returns the settings that a state reports, plus its documents that were not carried over."""
     settings = list(state.last_access_settings.items())
     if (bucket := state.bucket) is not None:
         changed = state.changed
         if bucket.created_hlc > state.removed.get(bucket.owner_id, bucket.created_hlc):
-            # Creating the bucket again has also reset the settings that it does not have.
+            # Recreating the bucket also reset the settings that it does not have.
             changed = dict.fromkeys(ACCESS_DOCUMENTS, bucket.created_hlc) | changed
         settings += [
             (f"{bucket.owner_id}/{name}", (changed[name], bucket.configurations.get(name)))
@@ -66,9 +66,9 @@ def settings_in(state: BucketState) -> list[Entity]:
 
 
 def newer_settings(snapshot: Snapshot, states: Sequence[BucketState]) -> list[Entity]:
-    """The settings in the states of one bucket that outrank the stored ones.
+    """Returns the settings in a bucket's states that outrank the stored settings.
 
-    There are none for a name that was never deleted.
+    The result is empty for a name that was never deleted.
     """
     if not any(state.removed for state in states):
         return []
@@ -82,7 +82,7 @@ def newer_settings(snapshot: Snapshot, states: Sequence[BucketState]) -> list[En
 
 
 def corrected_documents(state: BucketState) -> dict[str, bytes]:
-    """The documents of a bucket, with each one that was carried over at its last known value."""
+    """Returns a bucket's documents, with carried-over documents set to their last known value."""
     bucket = state.bucket
     assert bucket is not None, "only a bucket that exists has documents"
     documents = dict(bucket.configurations)
@@ -97,7 +97,7 @@ def corrected_documents(state: BucketState) -> dict[str, bytes]:
 
 
 def is_carried_over(state: BucketState, name: str) -> bool:
-    """Whether a document got its timestamp when the bucket came back."""
+    """Returns whether a document got its timestamp when the bucket was restored."""
     bucket = state.bucket
     is_back = (
         bucket is not None and bucket.owner_id in state.removed and state.hlc > bucket.created_hlc

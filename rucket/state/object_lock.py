@@ -1,8 +1,9 @@
-"""Object lock: protection of versions from removal, and changes of a retention.
+"""Object Lock rules for deleting versions and changing their retention.
 
-A version is locked while it has a legal hold, or until its retention is over. Governance mode can
-be bypassed with a permission; compliance mode never. Source: S3 User Guide, "Locking objects with
-Object Lock".
+A version is locked while it has a legal hold or an unexpired retention. Governance mode can be
+bypassed with the right permission, but compliance mode cannot.
+
+Source: S3 User Guide, "Locking objects with Object Lock".
 """
 
 from __future__ import annotations
@@ -18,17 +19,19 @@ if TYPE_CHECKING:
     from rucket.model.records import ObjectMetadata
 
 TELLS_RELEASED_HOLDS = 3
-"""The cluster version from which on versions say whether they ever had a legal hold."""
+"""The first cluster version that records whether a version has ever had a legal hold."""
 
 GOVERNANCE = "GOVERNANCE"
 COMPLIANCE = "COMPLIANCE"
 NO_RETENTION = Retention("", 0)
-"""The value by which a change takes the retention away."""
+"""The value that removes a retention in `ObjectChanges`."""
 
 
 def lock_clock_ms(hlc: int, asked_at_ms: int) -> int:
-    """The time for locks: that of the entry's stamp, or of the wall clock where the request came
-    in, whichever is earlier. Older commands have no wall clock.
+    """Returns the time against which retention is checked.
+
+    This is the entry's timestamp or the wall-clock time of the request, whichever is earlier. Older
+    commands have no wall-clock time.
     """
     stamped_ms = physical_ms_of(hlc)
     return min(stamped_ms, asked_at_ms) if asked_at_ms else stamped_ms
@@ -37,7 +40,7 @@ def lock_clock_ms(hlc: int, asked_at_ms: int) -> int:
 def removal_refusal(
     metadata: ObjectMetadata, now_ms: int, *, bypasses_governance: bool
 ) -> Rejected | None:
-    """Why a version may not be removed for good; None if it may."""
+    """Returns the rejection if a version may not be permanently deleted, otherwise None."""
     if metadata.legal_hold:
         return _locked()
     retention = metadata.retention
@@ -49,7 +52,9 @@ def removal_refusal(
 def retention_refusal(
     metadata: ObjectMetadata, wanted: Retention, now_ms: int, *, bypasses_governance: bool
 ) -> Rejected | None:
-    """Why a version may not get another retention; None if it may. Longer is always fine."""
+    """Returns the rejection for a forbidden retention change, or None. Extending is always
+    allowed.
+    """
     present = metadata.retention
     if present is None or present.retain_until_ms <= now_ms:
         return None
@@ -59,7 +64,7 @@ def retention_refusal(
 
 
 def is_stricter(one: Retention, other: Retention | None) -> bool:
-    """Whether a retention keeps all that another one does, and more."""
+    """Returns whether a retention is strictly more protective than another."""
     if other is None:
         return True
     is_strong = one.mode == COMPLIANCE or other.mode == GOVERNANCE

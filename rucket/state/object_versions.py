@@ -1,14 +1,16 @@
-"""The versions of a key: the current one, and its changes when versions come and go.
+"""Maintains the versions of a key as versions are added and removed.
 
 ::
 
     OBJECTS            key ── the current version
-    OBJECT_VERSIONS    key ── delete markers and all other versions, newest first
-    NULL_VERSIONS      key ── where in OBJECT_VERSIONS the null version is
+    OBJECT_VERSIONS    key ── delete markers and noncurrent versions, newest first
+    NULL_VERSIONS      key ── the location of the null version in OBJECT_VERSIONS
 
-The newest version of a key is current, unless it is a delete marker: then the key has no row in
-OBJECTS, and to GET, HEAD and LIST the object isn't there. A bucket that never had versioning has
-rows in OBJECTS alone. Source: S3 User Guide, "How S3 Versioning works".
+The newest version of a key is current, unless it is a delete marker. In that case, the key has no
+row in OBJECTS, so GET, HEAD and LIST do not see the object. A bucket that has never had versioning
+uses only OBJECTS.
+
+Source: S3 User Guide, "How S3 Versioning works".
 """
 
 from __future__ import annotations
@@ -45,14 +47,14 @@ Version = tuple["ObjectMetadata", "Content"]
 
 
 def name_of(metadata: ObjectMetadata) -> VersionName:
-    """The name by which a version is found."""
+    """Returns the `VersionName` that identifies a version."""
     return VersionName(metadata.hlc, metadata.version_id)
 
 
 def find_version(
     snapshot: Snapshot, bucket_id: int, key: str, wanted: VersionName | None
 ) -> Version | None:
-    """A version of an object, or a delete marker; None for `wanted` is the newest of them."""
+    """Returns the version or delete marker `wanted`, or the newest if `wanted` is None."""
     current = find_object_with_content(snapshot, bucket_id, key)
     if current is not None:
         if wanted is None or is_named(current[0], wanted):
@@ -65,7 +67,7 @@ def find_version(
 
 
 def is_named(metadata: ObjectMetadata, wanted: VersionName) -> bool:
-    """Whether `wanted` means this version."""
+    """Returns whether `wanted` identifies this version."""
     if wanted == NULL_VERSION:
         return metadata.is_null_version
     return name_of(metadata) == wanted
@@ -80,9 +82,11 @@ def put_newest(
     statistics: BucketStatistics,
     removal: Removal,
 ) -> None:
-    """Makes `new` the newest version of a key: an object, whose blobs have been acquired, or a
-    delete marker. The version that it replaces gives up its blobs: the current version where the
-    bucket has no versioning, the null version where it is suspended.
+    """Stores `new`, an object or a delete marker, as the newest version of a key.
+
+    The caller must have acquired the blobs of `new`. The blobs of a replaced version are released.
+    In an unversioned bucket, the current version is replaced. With suspended versioning, the null
+    version is replaced.
     """
     metadata = new[0]
     counts = _Counts(transaction, bucket_id, statistics)
@@ -110,8 +114,8 @@ def put_newest(
 def newest_version(
     snapshot: Snapshot, bucket_id: int, key: str, statistics: BucketStatistics
 ) -> Version | None:
-    """The newest version of a key, or a delete marker; without a look for others where there never
-    were any.
+    """Returns the newest version or delete marker. Unversioned buckets need only a single
+    lookup.
     """
     if not statistics.versioning:
         return find_object_with_content(snapshot, bucket_id, key)
@@ -126,8 +130,10 @@ def insert_version(
     statistics: BucketStatistics,
     removal: Removal,
 ) -> None:
-    """Puts a version, whose blobs have been acquired, or a delete marker at its place by its stamp.
-    If it is a null version, there is no other one.
+    """Inserts a version or delete marker in timestamp order.
+
+    The caller must have acquired the blobs. If `new` is a null version, the key must not have
+    another null version.
     """
     newest = newest_version(transaction, bucket_id, key, statistics)
     if newest is None or is_newer(new[0], newest[0]):
@@ -148,8 +154,9 @@ def rename_current(
     statistics: BucketStatistics,
     removal: Removal,
 ) -> None:
-    """Has the object of the first key be that of the second, in a bucket without versions; the one
-    that was there gives up its blobs.
+    """Moves an object from the first key to the second key in an unversioned bucket.
+
+    The blobs of any replaced object are released.
     """
     counts = _Counts(transaction, bucket_id, statistics)
     transaction.delete(Table.OBJECTS, object_row_key(bucket_id, keys[0]))
@@ -169,8 +176,9 @@ def remove_version(
     statistics: BucketStatistics,
     removal: Removal,
 ) -> None:
-    """Removes a version, or a delete marker, for good. If it was the newest, the next one is
-    current again, with the time it always had.
+    """Permanently deletes a version or delete marker.
+
+    If it was the newest, the next version becomes current and keeps its original timestamp.
     """
     metadata, content = removed
     counts = _Counts(transaction, bucket_id, statistics)
@@ -198,7 +206,7 @@ def replace_metadata(
     changed: ObjectMetadata,
     content: Content,
 ) -> None:
-    """Writes a version again at its place, with changed metadata."""
+    """Rewrites a version in place with changed metadata."""
     table, row_key = Table.OBJECTS, object_row_key(bucket_id, key)
     if not _is_current(transaction, bucket_id, key, changed):
         table, row_key = Table.OBJECT_VERSIONS, version_row_key(bucket_id, key, name_of(changed))
@@ -213,7 +221,7 @@ def _is_current(
 
 
 class _Counts:
-    """The counters of a bucket while a command changes its versions."""
+    """Accumulates the changes to a bucket's counters during a command."""
 
     def __init__(
         self, transaction: Transaction, bucket_id: int, statistics: BucketStatistics

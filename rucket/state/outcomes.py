@@ -1,14 +1,14 @@
-"""The outcomes of commands.
+"""Command outcomes and the deduplication of retried commands.
 
-`RecentOutcomes` remembers the outcomes of the last commands by commit id, so that a command that is
-retried because its answer was lost happens once and is answered as the first time. It is itself a
-function of the log: rows by place in the log, and a dictionary over them.
+`RecentOutcomes` stores the outcomes of recent commands by commit ID. A command that is retried
+after a lost response therefore executes once and returns the original outcome. The outcomes are
+derived from the log. They are stored as rows keyed by log position, with an in-memory dictionary
+for lookups. A second kind of row in the same table marks the commands that had no effect, and is
+kept longer.
 
-A second kind of row, in the same table, says which commands changed nothing, and stays for longer.
-
-New rows go to the right edge of their table and old ones leave at its left, many at a time, so
-that keeping them costs a commit next to nothing. Which ones are kept depends on the place in the
-log alone, never on batches or restarts (`first_kept`).
+New rows are appended at the end of the table, and old rows are deleted from the start in bulk, so
+the cost per commit is negligible. Retention depends only on the log position, never on batching or
+restarts (`first_kept`).
 """
 
 from __future__ import annotations
@@ -30,14 +30,16 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot, Transaction
 
 OUTCOME_COUNT_MIN = 16_384
-"""The number of newest commands whose outcomes are kept, at least: far more than all gateways can
-have in flight at once. A gateway that repeats a command later than that is told that its outcome is
-unknown (`rucket.store.store`).
+"""Minimum number of recent commands whose outcomes are kept.
+
+This is far more than all gateways can have in flight. A later retry receives an unknown outcome
+(`rucket.store.store`).
 """
 
 IDLE_COUNT_MIN = 4_194_304
-"""For so many of the newest commands it is known, at least, which of them changed nothing: later
-readers of the log (`rucket.state.events`) need that.
+"""Minimum number of recent commands for which the index records whether they had an effect.
+
+Consumers that read the log later need this information (`rucket.state.events`).
 """
 
 _FORGOTTEN_AT_ONCE = 1024
@@ -48,14 +50,15 @@ class Committed(Record, frozen=True, tag=1):
     """The command took effect.
 
     Attributes:
-        hlc: the stamp of the command (of the first one, for a repeated CompleteMultipartUpload).
-        version_id: of the object that was made.
-        etag: of the object that was made, without quotes.
-        existed: CreateBucket found the bucket there, owned by the same owner; DeleteObject found
-            an object; ChangeObject found it restored.
-        checksum: of the object that a multipart upload became.
-        is_null_version: whether the version that was made, or removed, is called ``null``.
-        is_delete_marker: whether what DeleteObject made or removed is a delete marker.
+        hlc: The timestamp of the command. A repeated CompleteMultipartUpload has the original
+            timestamp.
+        version_id: The version ID of the created object.
+        etag: The unquoted ETag of the created object.
+        existed: For CreateBucket, the owner already had the bucket. For DeleteObject, the object
+            existed. For ChangeObject, the object was already restored.
+        checksum: The checksum of the object that a multipart upload produced.
+        is_null_version: Whether the created or deleted version has the ID ``null``.
+        is_delete_marker: Whether DeleteObject created or removed a delete marker.
     """
 
     hlc: int
@@ -68,7 +71,7 @@ class Committed(Record, frozen=True, tag=1):
 
 
 class Rejected(Record, frozen=True, tag=2):
-    """Nothing happened, for a reason the client can be told.
+    """The command had no effect, for a reason that can be reported to the client.
 
     `code` is an S3 error code (`rucket.model.errors`).
     """
@@ -79,14 +82,16 @@ class Rejected(Record, frozen=True, tag=2):
 
 
 class Conflicted(Record, frozen=True, tag=3):
-    """Nothing happened: rows have changed since the gateway's snapshot. It should look again."""
+    """The command had no effect because the gateway's snapshot was stale. The gateway should
+    retry.
+    """
 
 
 Outcome = Committed | Rejected | Conflicted
 
 
 class MalformedOutcomeError(ValueError):
-    """The bytes aren't an outcome."""
+    """The message is not a valid outcome."""
 
 
 OUTCOME_ROW_FORMAT_VERSION = 2
@@ -100,15 +105,15 @@ _outcome_decoder: msgspec.msgpack.Decoder[Outcome] = msgspec.msgpack.Decoder(Out
 
 
 def encode_outcome(outcome: Outcome) -> bytes:
-    """The outcome as MessagePack."""
+    """Encodes an outcome as MessagePack."""
     return _encoder.encode(outcome)
 
 
 def decode_outcome(message: bytes | memoryview) -> Outcome:
-    """The outcome that `encode_outcome` encoded.
+    """Decodes a message that `encode_outcome` produced.
 
     Raises:
-        MalformedOutcomeError: it encoded nothing of the kind.
+        MalformedOutcomeError: The message is not a valid outcome.
     """
     try:
         return _outcome_decoder.decode(message)
@@ -117,7 +122,7 @@ def decode_outcome(message: bytes | memoryview) -> Outcome:
 
 
 class OutcomeRow(msgspec.Struct, frozen=True):
-    """A row of OUTCOMES: the outcome of the command at a place in the log."""
+    """An OUTCOMES row, which holds the outcome of the command at a log position."""
 
     sequence_number: int
     commit_id: bytes
@@ -125,17 +130,17 @@ class OutcomeRow(msgspec.Struct, frozen=True):
 
 
 def encode_outcome_row(row: OutcomeRow) -> tuple[bytes, bytes]:
-    """The key and the value of the row."""
+    """Encodes the key and value of an outcome row."""
     value = _PREFIX + row.commit_id + _encoder.encode(row.outcome)
     return _KEY.pack(row.sequence_number), value
 
 
 def decode_outcome_row(key: bytes, value: bytes) -> OutcomeRow:
-    """The row with this key and value.
+    """Decodes an outcome row.
 
     Raises:
-        UnknownFormatError: a newer Rucket wrote it.
-        CorruptionError: it isn't a row of this table.
+        UnknownFormatError: The row was written by a newer version of Rucket.
+        CorruptionError: The row is not a valid outcome row.
     """
     if len(key) != _KEY.size or len(value) < _OUTCOME_OFFSET:
         raise CorruptionError("a row of Outcome", "it has another size")
@@ -149,7 +154,7 @@ def decode_outcome_row(key: bytes, value: bytes) -> OutcomeRow:
 
 
 def first_kept(sequence_number: int, count_min: int = OUTCOME_COUNT_MIN) -> int:
-    """The first command whose outcome is kept when that of `sequence_number` has been added."""
+    """Returns the oldest command whose outcome is still kept after applying `sequence_number`."""
     return max(1, _newest_step(sequence_number) - count_min + 1)
 
 
@@ -158,18 +163,16 @@ def _newest_step(sequence_number: int) -> int:
 
 
 def idle_row(sequence_number: int) -> tuple[bytes, bytes]:
-    """The key and the value of the row that says that the command at this place in the log changed
-    nothing.
-    """
+    """Returns the key and value of the row that marks a command as having had no effect."""
     return _IDLE + _KEY.pack(sequence_number), _PREFIX
 
 
 def decode_idle_row(key: bytes, value: bytes) -> int:
-    """The place in the log that the row is about.
+    """Returns the log position from a row that `idle_row` produced.
 
     Raises:
-        UnknownFormatError: a newer Rucket wrote it.
-        CorruptionError: it isn't such a row.
+        UnknownFormatError: The row was written by a newer version of Rucket.
+        CorruptionError: The row is invalid.
     """
     if len(key) != len(_IDLE) + _KEY.size or not key.startswith(_IDLE) or not value:
         raise CorruptionError("a row of Outcome", "it isn't what was written")
@@ -180,16 +183,16 @@ def decode_idle_row(key: bytes, value: bytes) -> int:
 
 
 def is_idle_key(key: bytes) -> bool:
-    """Whether a row of OUTCOMES with this key says that a command changed nothing."""
+    """Returns whether an OUTCOMES key marks a command that had no effect."""
     return key.startswith(_IDLE)
 
 
 def idle_between(snapshot: Snapshot, first: int, last: int) -> frozenset[int]:
-    """The commands from `first` to `last` that changed nothing.
+    """Returns the commands from `first` to `last` that had no effect.
 
     Raises:
-        CorruptionError, UnknownFormatError: as `decode_idle_row`.
-        ValueError: it is no longer, or not yet, known of all of them.
+        CorruptionError, UnknownFormatError: See `decode_idle_row`.
+        ValueError: Part of the range has expired or has not been applied yet.
     """
     applied, _ = applied_position(snapshot)
     if first < first_kept(applied, IDLE_COUNT_MIN) or last > applied:
@@ -203,14 +206,14 @@ class RecentOutcomes:
     """The outcomes of the newest commands, by commit id.
 
     Attributes:
-        first_kept: every command from this place in the log on is remembered, if it was carried
-            out.
+        first_kept: The outcome of every executed command from this log position onwards is
+            available.
     """
 
     def __init__(self, snapshot: Snapshot) -> None:
-        self._by_commit_id: dict[bytes, tuple[int, Outcome]] = {}  # in log order
+        self._by_commit_id: dict[bytes, tuple[int, Outcome]] = {}  # In log order.
         self.first_kept = 1
-        self._next_step = 0  # the place in the log where some are forgotten next
+        self._next_step = 0  # The log position at which outcomes next expire.
         start = b""
         while rows := snapshot.scan(Table.OUTCOMES, start, _IDLE, _ROWS_PER_SCAN):
             for key, value in rows:
@@ -220,21 +223,21 @@ class RecentOutcomes:
         self.first_kept = first_kept(applied_position(snapshot)[0])
 
     def get(self, commit_id: bytes) -> Outcome | None:
-        """The outcome of the command, if it is among the newest."""
+        """Returns the outcome of a recent command, or None if the command is unknown."""
         found = self._by_commit_id.get(commit_id)
         return None if found is None else found[1]
 
     def remember(
         self, transaction: Transaction, sequence_number: int, commit_id: bytes, outcome: Outcome
     ) -> None:
-        """Keeps the outcome of a command that was carried out just now."""
+        """Stores the outcome of a command that has just been executed."""
         row = OutcomeRow(sequence_number, commit_id, outcome)
         transaction.put(Table.OUTCOMES, *encode_outcome_row(row))
         self._by_commit_id[commit_id] = sequence_number, outcome
 
     def advance(self, transaction: Transaction, sequence_number: int) -> None:
-        """Forgets outcomes that are no longer kept after the command at `sequence_number`, which
-        may have been carried out before.
+        """Expires old outcomes after the entry at `sequence_number`, even if that entry was a
+        duplicate.
         """
         if sequence_number < self._next_step:
             return

@@ -1,4 +1,4 @@
-"""Recount of the counters that `apply` keeps. Pure; takes time in proportion to the rows."""
+"""Recomputes the counters that `apply` maintains. The time is linear in the number of rows."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ _ROWS_PER_SCAN = 1000
 
 
 def all_rows(snapshot: Snapshot, table: Table, prefix: bytes = b"") -> Iterator[Row]:
-    """The rows of a table whose keys begin with `prefix`.
+    """Yields the rows of a table whose keys start with `prefix`.
 
     Raises:
-        CorruptionError: one of them isn't what was written.
+        CorruptionError: A row is corrupt.
     """
     position, stop = prefix, prefix_end(prefix)
     while rows := snapshot.scan(table, position, stop, _ROWS_PER_SCAN):
@@ -29,10 +29,10 @@ def all_rows(snapshot: Snapshot, table: Table, prefix: bytes = b"") -> Iterator[
 
 
 def recount_bucket(snapshot: Snapshot, bucket_id: int) -> BucketStatistics:
-    """The right counters of a bucket. Its versioning is no count: it is returned as stored.
+    """Recomputes a bucket's counters from its rows. The versioning state is returned as stored.
 
     Raises:
-        CorruptionError: a row isn't what was written.
+        CorruptionError: A row is corrupt.
     """
     prefix = bucket_prefix(bucket_id)
     stored = find_statistics(snapshot, bucket_id)

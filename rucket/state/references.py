@@ -1,8 +1,8 @@
-"""References to blobs: their counts, and the list of blobs without any.
+"""Reference counting for blobs, and the list of unreferenced blobs.
 
-A blob is garbage from the moment its last reference goes; the maintenance process then removes it
-from the devices and has it forgotten (`ForgetGarbage`). Garbage never comes back to life: a copy
-that wants to share it is told to look again.
+A blob becomes garbage when its last reference is released. The maintenance process then deletes the
+blob from the devices and commits `ForgetGarbage`. Garbage is never referenced again. A copy that
+tries to share a garbage blob gets a conflict and retries.
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ if TYPE_CHECKING:
 
 
 def all_in_use(content: Content, transaction: Transaction) -> bool:
-    """Whether every blob of `content` is named by a row already."""
+    """Returns whether every blob of `content` is already referenced by a row."""
     return all(reference_count(transaction, extent.blob_id) > 0 for extent in content.extents)
 
 
 def any_garbage(content: Content, transaction: Transaction) -> bool:
-    """Whether a blob of `content` is about to be removed.
+    """Returns whether any blob of `content` is on the garbage list.
 
-    A new blob never is. But a command that comes again when its outcome is no longer kept may name
-    one that it brought the first time, and that has been given up since.
+    A new blob is never garbage. However, a command that is retried after its outcome has expired
+    may reference a blob that its first attempt introduced and that has since been released.
     """
     return any(
         transaction.get(Table.GARBAGE, extent.blob_id) is not None for extent in content.extents
@@ -34,21 +34,23 @@ def any_garbage(content: Content, transaction: Transaction) -> bool:
 
 
 def may_be_named(content: Content, transaction: Transaction, *, is_shared: bool) -> bool:
-    """Whether a row may name the blobs of `content`: shared ones are in use, none is garbage."""
+    """Returns whether a row may reference these blobs. Shared blobs must be in use, and none
+    garbage.
+    """
     if is_shared:
         return all_in_use(content, transaction)
     return not any_garbage(content, transaction)
 
 
 def acquire(content: Content, transaction: Transaction) -> None:
-    """Counts one reference more for each extent."""
+    """Increments the reference count for each extent."""
     for extent in content.extents:
         count = reference_count(transaction, extent.blob_id)
         put_reference_count(transaction, extent.blob_id, count + 1)
 
 
 def release(content: Content, hlc: int, transaction: Transaction) -> None:
-    """Counts one reference less for each extent; a blob without any becomes garbage."""
+    """Decrements the reference count for each extent. A blob with no references becomes garbage."""
     for extent in content.extents:
         count = reference_count(transaction, extent.blob_id)
         if count > 1:

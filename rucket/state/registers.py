@@ -1,8 +1,8 @@
-"""Registers: the stamps at which buckets, documents, users and keys were last changed, or removed.
-Pure.
+"""Last-writer-wins registers for buckets, configuration documents, users and access keys. No I/O.
 
-They are kept where regions replicate: the last change wins, in any order of arrival. Without one,
-nothing has changed since the region began to keep them.
+A register holds the timestamp of the last update or deletion, so that changes can be merged in any
+order. Registers are kept only in multi-region deployments. A missing register means that the item
+has not changed since the region started keeping registers.
 
 ::
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 @enum.unique
 class Kind(enum.StrEnum):
-    """The subjects of registers. The texts are on disk."""
+    """The kinds of register. The values are stored on disk."""
 
     BUCKET = "bucket"
     VERSIONING = "versioning"
@@ -35,16 +35,16 @@ class Kind(enum.StrEnum):
     USER = "user"
     ACCESS_KEY = "access-key"
     REMOVAL = "removal"
-    """Of a bucket, by owner: it stays when there is another one of the name."""
+    """The deletion of a bucket, per owner. Retained when the name is reused."""
 
     USER_REMOVAL = "user-removal"
-    """By canonical id: it stays when there is another user of the name."""
+    """The deletion of a user, per canonical ID. Retained when the name is reused."""
 
     USER_CLASH = "user-clash"
-    """By the name of two users: the new name of the one made later."""
+    """A user name conflict. Records the new name of the user that was created later."""
 
     CLASH = "clash"
-    """By the name of a bucket that two regions made: the new name of the one that lost."""
+    """A bucket name conflict between two regions. Records the new name of the losing bucket."""
 
 
 _CHANGES_MAX: Final = 1000
@@ -56,7 +56,7 @@ def _row_key(kind: Kind, name: str, document: str = "") -> bytes:
 
 
 def find_register(snapshot: Snapshot, kind: Kind, name: str, document: str = "") -> Register | None:
-    """When something was last changed; None if that was never noted."""
+    """Returns the register of an item, or None if no change was ever recorded."""
     value = snapshot.get(Table.REGISTERS, _row_key(kind, name, document))
     return None if value is None else REGISTER.decode(value)
 
@@ -76,15 +76,16 @@ def note_change(
     *,
     is_removed: bool = False,
 ) -> None:
-    """Notes a change that a command from a region made; nothing where there are no others."""
+    """Records the timestamp of a local change. Does nothing if there are no other regions."""
     if region:
         kind, name, *document = register
         put_register(transaction, kind, name, Register(hlc, is_removed), *document)
 
 
 def changes_noted(snapshot: Snapshot, kind: Kind, name: str) -> dict[str, int]:
-    """When each document of a bucket was last changed, or taken away; or each owner's removed, or
-    each user of a name.
+    """Returns the timestamps of all registers under a name.
+
+    Depending on `kind`, the keys are document names, bucket owners or canonical user IDs.
     """
     prefix = _row_key(kind, name)
     rows = snapshot.scan(Table.REGISTERS, prefix, prefix_end(prefix), _CHANGES_MAX)
@@ -92,7 +93,7 @@ def changes_noted(snapshot: Snapshot, kind: Kind, name: str) -> dict[str, int]:
 
 
 def forget_bucket(transaction: Transaction, bucket_name: str) -> None:
-    """Forgets the registers of the settings of a bucket that is gone."""
+    """Removes the registers for the settings of a deleted bucket."""
     transaction.delete(Table.REGISTERS, _row_key(Kind.VERSIONING, bucket_name))
     prefix = _row_key(Kind.DOCUMENT, bucket_name)
     stop = prefix_end(prefix)
@@ -101,12 +102,12 @@ def forget_bucket(transaction: Transaction, bucket_name: str) -> None:
 
 
 def forget_user(transaction: Transaction, name: str) -> None:
-    """Forgets the register of a user who was renamed."""
+    """Removes the register of a renamed user."""
     transaction.delete(Table.REGISTERS, _row_key(Kind.USER, name))
 
 
 def registers_of(snapshot: Snapshot, kind: Kind, after: str = "") -> list[tuple[str, Register]]:
-    """Some registers of a kind whose names come behind `after`, in order."""
+    """Returns the next batch of registers of a kind after the name `after`, in order."""
     prefix = ordered(kind)
     start = prefix + ordered(after) + b"\xff" if after else prefix
     found = []

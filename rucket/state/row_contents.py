@@ -1,7 +1,7 @@
-"""The contents of rows of any table, to verify or to show the whole index.
+"""Decodes the rows of any table, for verifying or displaying the index. No I/O.
 
-`decode_row` returns the contents of one row; `row_problems` its contradictions to the others, as
-`rucket.state.apply` keeps them. Pure.
+`decode_row` decodes a single row. `row_problems` checks a row against the invariants that
+`rucket.state.apply` maintains between rows.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
 
 WITH_ATTACHMENT = frozenset({Table.OBJECTS, Table.OBJECT_VERSIONS, Table.PARTS})
-"""The tables whose rows have a `Content` beside their value."""
+"""The tables whose rows have a `Content` attachment in addition to their value."""
 
 _U16 = struct.Struct(">H")
 _U32 = struct.Struct(">I")
@@ -62,12 +62,12 @@ Fields = dict[str, Field]
 
 @dataclass(frozen=True, slots=True)
 class DecodedRow:
-    """The contents of a row.
+    """A decoded row.
 
     Attributes:
-        key: the parts of its key, by name.
-        value: a record, or a plain value.
-        content: of a row that names blobs.
+        key: The named components of the key.
+        value: A record or a plain value.
+        content: The content of a row that can reference blobs.
     """
 
     key: Mapping[str, Field]
@@ -76,11 +76,11 @@ class DecodedRow:
 
 
 def decode_row(table: Table, key: bytes, value: bytes, attachment: bytes = b"") -> DecodedRow:
-    """The contents of a row whose check fits.
+    """Decodes a row whose checksum has been verified.
 
     Raises:
-        CorruptionError: it can't be what was written.
-        UnknownFormatError: a newer Rucket wrote it.
+        CorruptionError: The row cannot be decoded.
+        UnknownFormatError: The row was written by a newer version of Rucket.
     """
     try:
         row = _DECODERS[table](key, value)
@@ -93,10 +93,10 @@ def decode_row(table: Table, key: bytes, value: bytes, attachment: bytes = b"") 
 
 
 def read_whole_row(snapshot: Snapshot, table: Table, key: bytes, value: bytes) -> DecodedRow:
-    """The contents of a row whose key and value come from a scan; its attachment is read, too.
+    """Decodes a row from a scan, and also loads its attachment.
 
     Raises:
-        CorruptionError, UnknownFormatError: as `decode_row`.
+        CorruptionError, UnknownFormatError: See `decode_row`.
     """
     if table not in WITH_ATTACHMENT:
         return decode_row(table, key, value)
@@ -108,7 +108,7 @@ def read_whole_row(snapshot: Snapshot, table: Table, key: bytes, value: bytes) -
 
 
 def extents_of(row: DecodedRow) -> tuple[Extent, ...]:
-    """The runs of blobs that a row names."""
+    """Returns the blob extents that a row references."""
     return () if row.content is None else row.content.extents
 
 
@@ -279,10 +279,10 @@ _DECODERS: dict[Table, Callable[[bytes, bytes], DecodedRow]] = {
 
 
 def row_problems(snapshot: Snapshot, table: Table, row: DecodedRow) -> list[str]:
-    """The contradictions between a row and the others of the same snapshot.
+    """Returns the inconsistencies between a row and related rows in the same snapshot.
 
     Raises:
-        CorruptionError: one of the others can't be read.
+        CorruptionError: A related row cannot be read.
     """
     look = _RELATIONS.get(table)
     return [] if look is None else look(snapshot, row)
@@ -376,7 +376,9 @@ def _null_version_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
 
 
 def _content_size_bytes(described: ObjectMetadata | Part) -> int | None:
-    """How long the content is; None for a part whose upload knows how it is encrypted."""
+    """Returns the expected stored size, or None for an encrypted part, whose upload has the
+    details.
+    """
     if isinstance(described, Part):
         return None if described.stream_id else described.size_bytes
     if described.encryption is None:
@@ -396,7 +398,7 @@ def _without_statistics(snapshot: Snapshot, row: DecodedRow) -> list[str]:
 def _upload_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
     bucket = rows.bucket_prefix(int(row.key["bucket_id"]))
     if snapshot.get(Table.LEFTOVERS, rows.left_rows_key(Table.UPLOADS, bucket)) is not None:
-        return []  # it is to go, as its bucket went
+        return []  # The bucket was deleted, and the upload awaits deferred deletion.
     return _without_statistics(snapshot, row)
 
 

@@ -1,4 +1,4 @@
-"""Reading the rows of a table past damaged ones. Pure."""
+"""Scans a table while skipping damaged rows. No I/O."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class RowsRead:
-    """Some rows, in order.
+    """A batch of rows in key order.
 
     Attributes:
-        damage: behind them, if the next row could not be read.
-        position: where to go on; None at the end of the table, and behind a damage that nothing
-            can be read behind.
+        damage: The error for the next row, if that row was unreadable.
+        position: The key at which to resume. None at the end of the table, or if the damage
+            prevents further reading.
     """
 
     rows: list[Row]
@@ -29,7 +29,7 @@ class RowsRead:
 def read_rows(
     snapshot: Snapshot, table: Table, position: bytes, stop: bytes | None, limit: int
 ) -> RowsRead:
-    """Up to `limit` rows with position <= key < stop, or the rows before the first damage."""
+    """Reads up to `limit` rows with position <= key < stop, stopping at the first damaged row."""
     try:
         rows = snapshot.scan(table, position, stop, limit)
     except CorruptionError as error:
@@ -44,7 +44,7 @@ def _before_damage(
     stop: bytes | None,
     failed: tuple[int, CorruptionError],
 ) -> RowsRead:
-    """Finds out how many rows can be read. `failed` has a count that could not, and why."""
+    """Finds the readable rows by bisection. `failed` holds a limit that failed, and its error."""
     too_many, damage = failed
     rows: list[Row] = []
     while too_many - len(rows) > 1:
@@ -55,9 +55,9 @@ def _before_damage(
             too_many, damage = middle, error
         else:
             if len(rows) < middle:
-                return RowsRead(rows, None, None)  # the damage is gone
+                return RowsRead(rows, None, None)  # The damage has disappeared.
     last = rows[-1][0] if rows else position
-    # A damaged key may be anything: then rows up to it are left out.
+    # A damaged key can have any value, so resuming after it may skip some rows.
     if isinstance(damage, CorruptRowError) and damage.key >= last:
         return RowsRead(rows, damage, damage.key + b"\0")
     return RowsRead(rows, damage, None)

@@ -1,4 +1,4 @@
-"""The rows of the index: how their keys are built and their values encoded.
+"""The index schema, which defines row keys and value encodings.
 
 | table             | key                                      | value (attachment)           |
 |-------------------|------------------------------------------|------------------------------|
@@ -12,29 +12,32 @@
 | UPLOADS           | bucket id, ordered(key), upload id       | MultipartUpload              |
 | PARTS             | upload id, part number                   | Part (Content)               |
 | COMPLETED_UPLOADS | upload id                                | CompletedUpload              |
-| BLOB_REFERENCES   | blob id                                  | how many rows name it (u32)  |
-| GARBAGE           | blob id                                  | since when (hlc, u64)        |
+| BLOB_REFERENCES   | blob id                                  | reference count (u32)        |
+| GARBAGE           | blob id                                  | unreferenced since (hlc, u64)|
 | USERS             | name                                     | User                         |
-| USER_ATTRIBUTES   | ordered(attribute), the attribute's text | user name                    |
+| USER_ATTRIBUTES   | ordered(attribute), attribute value      | user name                    |
 | ACCESS_KEYS       | access key id                            | AccessKey                    |
 | OUTCOMES          | sequence number (u64)                    | see below                    |
-|                   | FF, sequence number (u64)                | 02: it changed nothing       |
-| LEFTOVERS         | table (u8), how keys of its rows begin   | empty: they are to go        |
-|                   | 05, hlc (u64), an id, number (u32)       | Content: it is to be released |
+|                   | FF, sequence number (u64)                | 02: command had no effect    |
+| LEFTOVERS         | table (u8), key prefix of the rows       | empty: rows await deletion   |
+|                   | 05, hlc (u64), an id, number (u32)       | Content that awaits release  |
 | REGION_NODES      | name                                     | ClusterNode                   |
 | STREAMS           | ordered(name)                            | StreamPosition               |
-|                   | ordered(name), a key                     | what the stream noted of it  |
+|                   | ordered(name), a key                     | the value of the note        |
 | TOMBSTONES        | see `rucket.state.tombstones`            | Tombstone                    |
-| CONFLICTS         | the same                                 | Conflict                     |
+| CONFLICTS         | same as TOMBSTONES| Conflict                     |
 | REGISTERS         | see `rucket.state.registers`             | Register                     |
 | ENTITIES          | see `rucket.state.entities`              | Entity                       |
 
-Numbers in keys are big-endian, so that byte order is their order; bucket ids are u64, part numbers
-u16. ~hlc is 2^64-1 less the stamp: the newest version comes first. OBJECTS has the current version
-of each key, OBJECT_VERSIONS all others and the delete markers; a key whose newest version is a
-marker has no row in OBJECTS. NULL_VERSIONS says where in OBJECT_VERSIONS the null version of a key
-is, if it is there. A value is one byte of format_version, then MessagePack. OUTCOMES: one byte of
-format_version (2), the commit id (16 bytes), then the outcome as MessagePack
+Numbers in keys are big-endian, so they sort in byte order. Bucket IDs are u64 and part numbers are
+u16. ~hlc is 2^64-1 minus the timestamp, so the newest version sorts first.
+
+OBJECTS holds the current version of each key. OBJECT_VERSIONS holds noncurrent versions and delete
+markers. A key whose newest version is a delete marker has no row in OBJECTS. NULL_VERSIONS locates
+a key's null version if that version is in OBJECT_VERSIONS.
+
+A value is a `format_version` byte followed by MessagePack. An OUTCOMES value has the
+`format_version` byte (2), the 16-byte commit ID, and then the outcome as MessagePack
 (`rucket.state.outcomes`).
 """
 
@@ -79,11 +82,11 @@ if TYPE_CHECKING:
 ROW_FORMAT_VERSION = 1
 
 CLUSTER_NODES_MAX = 1000
-"""Including nodes that are gone."""
+"""The limit includes removed nodes."""
 
 TRANSFERS_ID = 0
-"""The bucket id of no bucket, under which versions that come from other regions in pieces are
-gathered as uploads.
+"""A pseudo-bucket ID. Chunked transfers from other regions are assembled as uploads under this
+ID.
 """
 
 _REMEMBERED_BUCKETS_MAX = 64
@@ -105,11 +108,12 @@ T = TypeVar("T")
 
 
 class Codec(Generic[T]):
-    """Encodes and decodes the values of one table.
+    """Encodes and decodes the values of a table.
 
     Args:
-        earlier: for each earlier format_version that is still read, from the first on, a function
-            from its MessagePack to a record of today. The next version is written.
+        earlier: A decoder for each earlier `format_version`, starting with the first, that converts
+            MessagePack to the current record type. Values are written in the version after the last
+            of these.
     """
 
     def __init__(self, record_type: type[T], *earlier: Callable[[bytes], T]) -> None:
@@ -120,19 +124,19 @@ class Codec(Generic[T]):
         self._decoder: msgspec.msgpack.Decoder[T] = msgspec.msgpack.Decoder(record_type)
 
     def encode(self, record: T) -> bytes:
-        """One byte of format_version, then the record as MessagePack."""
+        """Encodes a record as a `format_version` byte followed by MessagePack."""
         return self._prefix + _encoder.encode(record)
 
     def decode(self, value: bytes) -> T:
-        """The record that `encode` made `value` of, now or in an earlier Rucket.
+        """Decodes a value written by this or an earlier version of Rucket.
 
         Raises:
-            UnknownFormatError: a newer Rucket wrote it.
-            CorruptionError: it isn't what was written.
+            UnknownFormatError: The value was written by a newer version of Rucket.
+            CorruptionError: The value is corrupt.
         """
         try:
             if value[:1] == self._prefix:
-                # A copy of a few hundred bytes is cheaper than a view of them.
+                # Copying a few hundred bytes is cheaper than creating a memoryview.
                 return self._decoder.decode(value[1:])
             return self._decode_earlier(value)
         except UNDECODABLE as error:
@@ -147,23 +151,26 @@ class Codec(Generic[T]):
         return decode(value[1:])
 
     def decode_all(self, values: Sequence[bytes]) -> list[T]:
-        """As `decode`, for the thousand rows of a page."""
+        """Like `decode`, but optimized for a whole page of rows."""
         decode = self._decoder.decode
         try:
             if {value[:1] for value in values} == {self._prefix}:
                 return [decode(value[1:]) for value in values]
         except UNDECODABLE:
             pass
-        return [self.decode(value) for value in values]  # raises the right error
+        # The slow path raises the appropriate error.
+        return [self.decode(value) for value in values]
 
 
 class GrownCodec(Codec[T]):
-    """A `Codec` of records that have got fields since. As long as these have their defaults, they
-    are left out, so that nodes which don't know them yet make the same rows.
+    """A `Codec` for records that have gained fields in later releases.
+
+    New fields are omitted while they have their default values, so that older nodes produce
+    identical rows.
 
     Args:
-        record_type: of the values; a msgspec structure.
-        old_count: how many fields all nodes know.
+        record_type: The msgspec struct type of the values.
+        old_count: The number of fields that all nodes support.
     """
 
     def __init__(self, record_type: type[T], old_count: int) -> None:
@@ -184,7 +191,7 @@ BUCKET = Codec(BucketInfo)
 STATISTICS = Codec(BucketStatistics)
 OBJECT = Codec(ObjectMetadata)
 OBJECT_SUMMARY = Codec(ObjectSummary)
-"""Reads the rows that `OBJECT` writes."""
+"""Decodes a summary from the rows that `OBJECT` writes."""
 
 CONTENT = Codec(Content)
 UPLOAD = Codec(MultipartUpload)
@@ -201,26 +208,30 @@ REGISTER = Codec(Register)
 
 
 def ordered(text: str) -> bytes:
-    """UTF-8 that ends in 00 00 and in which 00 is 00 FF: whatever follows it in a key, the order is
-    that of the texts first. Source: the tuple layer of FoundationDB.
+    """Encodes a string as an order-preserving key component.
+
+    The encoding is UTF-8 with 00 escaped as 00 FF, terminated by 00 00. Keys therefore sort by this
+    string first, regardless of the bytes that follow. Source: the FoundationDB tuple layer.
     """
     return text.encode().replace(b"\0", b"\0\xff") + b"\0\0"
 
 
 def unordered(key: bytes, start: int) -> tuple[str, int]:
-    """The text that `ordered` wrote at `start`, and the offset behind it."""
+    """Decodes the `ordered` string at `start`. Returns the string and the following offset."""
     end = key.index(b"\0\0", start)
     return key[start:end].replace(b"\0\xff", b"\0").decode(), end + 2
 
 
 def prefix_end(prefix: bytes) -> bytes | None:
-    """The least key greater than every key that starts with `prefix`; None if there is none."""
+    """Returns the smallest key after all keys that start with `prefix`, or None if there is
+    none.
+    """
     stripped = prefix.rstrip(b"\xff")
     return stripped[:-1] + bytes([stripped[-1] + 1]) if stripped else None
 
 
 def bucket_prefix(bucket_id: int) -> bytes:
-    """How the keys of all rows of a bucket begin (OBJECTS, UPLOADS)."""
+    """The key prefix of a bucket's rows in OBJECTS and UPLOADS."""
     return _U64.pack(bucket_id)
 
 
@@ -230,12 +241,12 @@ def object_row_key(bucket_id: int, key: str) -> bytes:
 
 
 def key_of_object_row(row_key: bytes) -> str:
-    """The object key in the key of an OBJECTS row."""
+    """Extracts the object key from the key of an OBJECTS row."""
     return row_key[_U64.size :].decode()
 
 
 def versions_prefix(bucket_id: int, key: str) -> bytes:
-    """How the keys of all OBJECT_VERSIONS rows of an object begin."""
+    """The key prefix of an object's rows in OBJECT_VERSIONS."""
     return _U64.pack(bucket_id) + ordered(key)
 
 
@@ -246,20 +257,20 @@ def version_row_key(bucket_id: int, key: str, version: VersionName) -> bytes:
 
 
 def name_of_version_row(row_key: bytes) -> tuple[str, VersionName]:
-    """The object key in the key of an OBJECT_VERSIONS row, and which version it is."""
+    """Extracts the object key and the version from the key of an OBJECT_VERSIONS row."""
     key, end = unordered(row_key, _U64.size)
     (inverse_hlc,) = _U64.unpack_from(row_key, end)
     return key, VersionName(_U64_MAX - inverse_hlc, row_key[end + _U64.size :])
 
 
 def find_null_version(snapshot: Snapshot, bucket_id: int, key: str) -> VersionName | None:
-    """The name of an object's null version in OBJECT_VERSIONS, if it is there."""
+    """Returns the name of an object's null version, if that version is in OBJECT_VERSIONS."""
     value = snapshot.get(Table.NULL_VERSIONS, object_row_key(bucket_id, key))
     return None if value is None else name_of_null_version(value)
 
 
 def name_of_null_version(value: bytes) -> VersionName:
-    """The version that a NULL_VERSIONS row names."""
+    """Decodes the version name in a NULL_VERSIONS row."""
     (inverse_hlc,) = _U64.unpack_from(value)
     return VersionName(_U64_MAX - inverse_hlc, value[_U64.size :])
 
@@ -267,7 +278,7 @@ def name_of_null_version(value: bytes) -> VersionName:
 def put_null_version(
     transaction: Transaction, bucket_id: int, key: str, version: VersionName
 ) -> None:
-    """Notes the name of an object's null version in OBJECT_VERSIONS."""
+    """Records which row of OBJECT_VERSIONS is an object's null version."""
     value = _U64.pack(_U64_MAX - version.hlc) + version.version_id
     transaction.put(Table.NULL_VERSIONS, object_row_key(bucket_id, key), value)
 
@@ -278,7 +289,7 @@ def upload_row_key(bucket_id: int, key: str, upload_id: bytes) -> bytes:
 
 
 def key_of_upload_row(row_key: bytes) -> tuple[str, bytes]:
-    """The object key and the upload id in the key of an UPLOADS row."""
+    """Extracts the object key and the upload ID from the key of an UPLOADS row."""
     key, end = unordered(row_key, _U64.size)
     return key, row_key[end:]
 
@@ -289,66 +300,70 @@ def part_row_key(upload_id: bytes, part_number: int) -> bytes:
 
 
 def parts_range(upload_id: bytes) -> tuple[bytes, bytes]:
-    """The keys of all PARTS rows of an upload: from the first one up to, without it, the second."""
+    """Returns the half-open key range of an upload's rows in PARTS."""
     return part_row_key(upload_id, 0), part_row_key(upload_id, 2**16 - 1) + b"\0"
 
 
 def part_number_of_row(row_key: bytes) -> int:
-    """The part number in the key of a PARTS row."""
+    """Extracts the part number from the key of a PARTS row."""
     number: int = _U16.unpack(row_key[-_U16.size :])[0]
     return number
 
 
 def left_rows_key(table: Table, prefix: bytes) -> bytes:
-    """The key of the LEFTOVERS row that says that rows of a table are to go."""
+    """The key of the LEFTOVERS row that schedules the rows under `prefix` for deletion."""
     return bytes([table]) + prefix
 
 
 def left_content_key(hlc: int, row_id: bytes, number: int) -> bytes:
-    """The key of a LEFTOVERS row that has some of the content of an object or part: of the row with
-    this id, given up by the command with this stamp.
+    """The key of a LEFTOVERS row that holds some content of a deleted object or part.
+
+    `row_id` identifies the deleted row, and `hlc` is the timestamp of the deleting command.
     """
     return bytes([Table.OBJECTS]) + _U64.pack(hlc) + row_id + _U32.pack(number)
 
 
 def left_table_and_prefix(row_key: bytes) -> tuple[Table, bytes]:
-    """The table that a LEFTOVERS row is about, and the rest of its key."""
+    """Splits the key of a LEFTOVERS row into the table and the remainder."""
     return Table(row_key[0]), row_key[1:]
 
 
 def owner_prefix(owner_id: str) -> bytes:
-    """How the keys of the BUCKETS_BY_OWNER rows of an owner begin."""
+    """The key prefix of an owner's rows in BUCKETS_BY_OWNER."""
     return ordered(owner_id)
 
 
 def user_attribute_key(attribute: str, value: str) -> bytes:
-    """The key of a USER_ATTRIBUTES row: ``canonical_id``, ``email``, ``account_id``, or
-    ``access_key`` with the value of `access_key_attribute`.
+    """The key of a USER_ATTRIBUTES row.
+
+    The attribute is ``canonical_id``, ``email`` or ``account_id``. For ``access_key`` rows, see
+    `access_key_attribute`.
     """
     return ordered(attribute) + value.encode()
 
 
 def access_key_attribute(user_name: str, access_key_id: str = "") -> bytes:
-    """The key of the USER_ATTRIBUTES row that says that a user has an access key; without the
-    access key id, the prefix of all of the user's.
+    """The key of the USER_ATTRIBUTES row that links a user to an access key.
+
+    Without an access key ID, the result is the prefix of all such rows of the user.
     """
     return ordered("access_key") + ordered(user_name) + access_key_id.encode()
 
 
-# Every request reads the row of its bucket, and nearly always that of the request before. Rows of
-# objects that are read often come as the same bytes (`rucket.store.index.caching_reader`).
+# Every request reads its bucket's row, which is almost always the same as in the previous request.
+# Frequently read object rows arrive as identical bytes too (`rucket.store.index.caching_reader`).
 _bucket = lru_cache(maxsize=_REMEMBERED_BUCKETS_MAX)(BUCKET.decode)
 _object = lru_cache(maxsize=_REMEMBERED_OBJECTS_MAX)(OBJECT.decode)
 
 
 def find_bucket(snapshot: Snapshot, name: str) -> BucketInfo | None:
-    """The bucket called `name`."""
+    """Looks up a bucket by name."""
     value = snapshot.get(Table.BUCKETS, name.encode())
     return None if value is None else _bucket(value)
 
 
 def find_statistics(snapshot: Snapshot, bucket_id: int) -> BucketStatistics | None:
-    """The counters of a bucket; None where there is no such bucket (any more)."""
+    """Returns the counters of a bucket, or None if the bucket does not exist."""
     value = snapshot.get(Table.BUCKET_STATISTICS, _U64.pack(bucket_id))
     return None if value is None else STATISTICS.decode(value)
 
@@ -365,7 +380,7 @@ def delete_statistics(transaction: Transaction, bucket_id: int) -> None:
 
 
 def find_object(snapshot: Snapshot, bucket_id: int, key: str) -> ObjectMetadata | None:
-    """The current version of an object, without its content."""
+    """Looks up the current version of an object, without its content."""
     value = snapshot.get(Table.OBJECTS, object_row_key(bucket_id, key))
     return None if value is None else _object(value)
 
@@ -373,7 +388,7 @@ def find_object(snapshot: Snapshot, bucket_id: int, key: str) -> ObjectMetadata 
 def find_object_with_content(
     snapshot: Snapshot, bucket_id: int, key: str
 ) -> tuple[ObjectMetadata, Content] | None:
-    """The current version of an object and its content."""
+    """Looks up the current version of an object and its content."""
     row = snapshot.get_with_attachment(Table.OBJECTS, object_row_key(bucket_id, key))
     return None if row is None else (_object(row[0]), CONTENT.decode(row[1]))
 
@@ -381,74 +396,75 @@ def find_object_with_content(
 def find_upload(
     snapshot: Snapshot, bucket_id: int, key: str, upload_id: bytes
 ) -> MultipartUpload | None:
-    """A pending upload."""
+    """Looks up an incomplete multipart upload."""
     value = snapshot.get(Table.UPLOADS, upload_row_key(bucket_id, key, upload_id))
     return None if value is None else UPLOAD.decode(value)
 
 
 def find_completed_upload(snapshot: Snapshot, upload_id: bytes) -> CompletedUpload | None:
-    """An upload that was completed not long ago."""
+    """Looks up a recently completed multipart upload."""
     value = snapshot.get(Table.COMPLETED_UPLOADS, upload_id)
     return None if value is None else COMPLETED_UPLOAD.decode(value)
 
 
 def find_user(snapshot: Snapshot, name: str) -> User | None:
-    """The user called `name`."""
+    """Looks up a user by name."""
     value = snapshot.get(Table.USERS, name.encode())
     return None if value is None else USER.decode(value)
 
 
 def find_user_name(snapshot: Snapshot, attribute: str, value: str) -> str | None:
-    """The name of the user with this ``canonical_id``, ``email`` or ``account_id``."""
+    """Returns the name of the user with this ``canonical_id``, ``email`` or ``account_id``."""
     name = snapshot.get(Table.USER_ATTRIBUTES, user_attribute_key(attribute, value))
     return None if name is None else name.decode()
 
 
 def find_access_key(snapshot: Snapshot, access_key_id: str) -> AccessKey | None:
-    """An access key."""
+    """Looks up an access key by ID."""
     value = snapshot.get(Table.ACCESS_KEYS, access_key_id.encode())
     return None if value is None else ACCESS_KEY.decode(value)
 
 
 def cluster_nodes(snapshot: Snapshot) -> list[ClusterNode]:
-    """The nodes of the cluster that have a row, also nodes that are gone, in order."""
+    """Returns all registered nodes of the cluster in order, including removed nodes."""
     rows = snapshot.scan(Table.REGION_NODES, b"", None, CLUSTER_NODES_MAX)
     return [REGION_NODE.decode(value) for _, value in rows]
 
 
 def agreed_placement(snapshot: Snapshot) -> AgreedPlacement:
-    """The placement that the nodes of the cluster have agreed on, and the setting of each."""
+    """Returns the placement that the nodes have agreed on, and each node's declared placement."""
     value = snapshot.get(Table.META, PLACEMENT)
     return AgreedPlacement() if value is None else AGREED_PLACEMENT.decode(value)
 
 
 def reference_count(snapshot: Snapshot, blob_id: bytes) -> int:
-    """How many rows name a blob."""
+    """Returns the number of references to a blob."""
     value = snapshot.get(Table.BLOB_REFERENCES, blob_id)
     return 0 if value is None else int(_U32.unpack(value)[0])
 
 
 def put_reference_count(transaction: Transaction, blob_id: bytes, count: int) -> None:
-    """Writes how many rows name a blob."""
+    """Stores the number of references to a blob."""
     transaction.put(Table.BLOB_REFERENCES, blob_id, _U32.pack(count))
 
 
 def put_garbage(transaction: Transaction, blob_id: bytes, hlc: int) -> None:
-    """Lists a blob that no row names any more as garbage."""
+    """Adds an unreferenced blob to the garbage list."""
     transaction.put(Table.GARBAGE, blob_id, _U64.pack(hlc))
 
 
 def garbage_since_hlc(value: bytes) -> int:
-    """When a blob became garbage, of the value of its row."""
+    """Decodes the timestamp at which a blob became garbage from its GARBAGE row."""
     since_hlc: int = _U64.unpack(value)[0]
     return since_hlc
 
 
 def applied_position(snapshot: Snapshot) -> tuple[int, int]:
-    """Sequence number and stamp of the newest entry the rows show; zeros in an empty index.
+    """Returns the sequence number and timestamp of the last applied entry, or zeros if none.
 
     Raises:
-        CorruptionError: there are outcomes, but no such row: everything would be applied again.
+        CorruptionError: The position row is missing although outcomes exist. Every entry would
+            otherwise be applied again.
     """
     value = snapshot.get(Table.META, APPLIED)
     if value is None:
@@ -460,15 +476,16 @@ def applied_position(snapshot: Snapshot) -> tuple[int, int]:
 
 
 def put_applied_position(transaction: Transaction, sequence_number: int, hlc: int) -> None:
-    """Writes the position and stamp of the newest entry that the rows show."""
+    """Stores the sequence number and timestamp of the last applied entry."""
     transaction.put(Table.META, APPLIED, _APPLIED_VALUE.pack(sequence_number, hlc))
 
 
 def next_bucket_id(snapshot: Snapshot) -> int:
-    """The next unused bucket id, from 1 on.
+    """Returns the next unused bucket ID. IDs start at 1.
 
     Raises:
-        CorruptionError: there are buckets, but no such row: an id would be given twice.
+        CorruptionError: The counter row is missing although buckets exist. An ID would otherwise be
+            reused.
     """
     value = snapshot.get(Table.META, NEXT_BUCKET_ID)
     if value is not None:
@@ -479,7 +496,7 @@ def next_bucket_id(snapshot: Snapshot) -> int:
 
 
 def take_bucket_id(transaction: Transaction) -> int:
-    """The next unused bucket id, which is used from now on."""
+    """Allocates the next bucket ID."""
     bucket_id = next_bucket_id(transaction)
     transaction.put(Table.META, NEXT_BUCKET_ID, _U64.pack(bucket_id + 1))
     return bucket_id

@@ -1,13 +1,13 @@
-"""Tombstones of deleted versions, and conflicts, which name versions that have lost.
+"""Tombstones of deleted versions, and conflict records for versions that lost a concurrent write.
 
 ::
 
-    TOMBSTONES   ordered(bucket name), ordered(key)                      of the null version
-                 ordered(bucket name), ordered(key), ~hlc, version id    of another one
-    CONFLICTS    the same, always with a version
+    TOMBSTONES   ordered(bucket name), ordered(key)                      the null version
+                 ordered(bucket name), ordered(key), ~hlc, version id    any other version
+    CONFLICTS    same keys, always with a version
 
-They go by the name of the bucket: a bucket that is removed and comes back has the same ones.
-Another owner's bucket of that name has none of them.
+Rows are keyed by bucket name, so they still apply to a bucket that is deleted and then restored.
+They do not apply to another owner's bucket of the same name.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ _U64_MAX = 2**64 - 1
 
 
 def history_key(bucket_name: str, key: str, version: VersionName = NULL_VERSION) -> bytes:
-    """The key of a row of either table."""
+    """The key of a TOMBSTONES or CONFLICTS row."""
     start = ordered(bucket_name) + ordered(key)
     if version == NULL_VERSION:
         return start
@@ -49,7 +49,7 @@ def history_key(bucket_name: str, key: str, version: VersionName = NULL_VERSION)
 
 
 def decode_history_key(row_key: bytes) -> tuple[str, str, VersionName]:
-    """Bucket, key and version that `history_key` made a row's key of."""
+    """Decodes a `history_key` into the bucket name, object key and version."""
     bucket_name, at = unordered(row_key, 0)
     key, at = unordered(row_key, at)
     if at == len(row_key):
@@ -61,14 +61,14 @@ def decode_history_key(row_key: bytes) -> tuple[str, str, VersionName]:
 def find_tombstone(
     snapshot: Snapshot, bucket_name: str, key: str, version: VersionName = NULL_VERSION
 ) -> Tombstone | None:
-    """The tombstone of a version; None if it wasn't deleted."""
+    """Returns the tombstone of a version, or None if the version was not deleted."""
     value = snapshot.get(Table.TOMBSTONES, history_key(bucket_name, key, version))
     stone = None if value is None else TOMBSTONE.decode(value)
     return stone if stone is not None and is_of_bucket(snapshot, bucket_name, stone) else None
 
 
 def is_of_bucket(snapshot: Snapshot, bucket_name: str, stone: Tombstone) -> bool:
-    """Whether a tombstone is about the bucket that has the name now, if there is one."""
+    """Returns whether a tombstone applies to the bucket that now has this name, if any."""
     bucket = find_bucket(snapshot, bucket_name)
     return bucket is None or stone.owner_id in ("", bucket.owner_id)
 
@@ -99,7 +99,7 @@ def keep_foreign_tombstone(
 def find_conflict(
     snapshot: Snapshot, bucket_name: str, key: str, version: VersionName
 ) -> Conflict | None:
-    """The conflict in which a version has lost; None if there is none."""
+    """Returns the conflict that a version has lost, or None."""
     value = snapshot.get(Table.CONFLICTS, history_key(bucket_name, key, version))
     return None if value is None else CONFLICT.decode(value)
 
@@ -107,13 +107,15 @@ def find_conflict(
 def winner_over(
     snapshot: Snapshot, bucket_name: str, key: str, version: VersionName
 ) -> VersionName | None:
-    """The winner over a version that is kept hidden; None for any other version."""
+    """Returns the version that won against a hidden version, or None if the version is not
+    hidden.
+    """
     conflict = find_conflict(snapshot, bucket_name, key, version)
     return conflict.winner if conflict is not None and conflict.is_hidden else None
 
 
 def put_conflict(transaction: Transaction, bucket_name: str, key: str, conflict: Conflict) -> None:
-    """Notes that a version has lost. If it is hidden, it has its references already."""
+    """Records that a version has lost. A hidden version must already hold its blob references."""
     row_key = history_key(bucket_name, key, name_of(conflict.metadata))
     transaction.put(Table.CONFLICTS, row_key, CONFLICT.encode(conflict))
 
@@ -127,7 +129,7 @@ def note_conflict(
     *,
     is_hidden: bool,
 ) -> None:
-    """The same for a version that isn't a delete marker: a delete marker has no data to lose."""
+    """Records a conflict, unless the loser is a delete marker and so has no data to lose."""
     metadata, content = loser
     if not metadata.is_delete_marker:
         kept = content if is_hidden else type(content)()
@@ -137,7 +139,7 @@ def note_conflict(
 def forget_history(
     command: ForgetHistory, hlc: int, transaction: Transaction, removal: Removal
 ) -> Outcome:
-    """Removes rows that are still the ones that were meant; versions that were hidden are gone."""
+    """Removes the listed rows if they are unchanged, and releases the data of hidden versions."""
     for forgotten in command.tombstones:
         value = transaction.get(Table.TOMBSTONES, forgotten.key)
         if value is not None and TOMBSTONE.decode(value).noted_hlc == forgotten.noted_hlc:
@@ -156,7 +158,9 @@ def forget_history(
 def conflicts_of(
     snapshot: Snapshot, after: bytes, limit: int, bucket_name: str = ""
 ) -> list[tuple[bytes, Conflict]]:
-    """The first `limit` conflicts behind a row's key, in a bucket or in all."""
+    """Returns up to `limit` conflicts after the row key `after`, in one bucket or in all
+    buckets.
+    """
     prefix = ordered(bucket_name) if bucket_name else b""
     start = max(prefix, after + b"\0" if after else b"")
     rows = snapshot.scan(Table.CONFLICTS, start, prefix_end(prefix), limit)

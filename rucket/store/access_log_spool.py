@@ -1,12 +1,13 @@
-"""Lines of access logs on their way to a bucket: files that gateways write and maintenance takes.
+"""On-disk spool for access log lines. Gateways write the files, and maintenance delivers them.
 
 ::
 
-    state/access-logs/MILLISECONDS-RANDOM    lines, as they will be delivered
+    state/access-logs/MILLISECONDS-RANDOM    log lines, in the format in which they are delivered
 
-A process writes one file at a time, which it has locked from before it had a name; the kernel drops
-the lock when the process ends, however it ends. A file without a lock is finished. Nothing is
-synced: written lines outlive the server, and all but the newest ones a power cut.
+A process writes one file at a time and locks the file before linking it into the directory. The
+kernel releases the lock when the process exits for any reason, so an unlocked file is complete.
+Files are never synced. Written lines survive a server crash, but a power failure may lose the
+newest lines.
 """
 
 from __future__ import annotations
@@ -30,12 +31,12 @@ _UNIQUE_SIZE_BYTES: Final = 8
 
 @dataclass(frozen=True, slots=True)
 class SpoolLimits:
-    """How much is gathered.
+    """Limits of the access log spool.
 
     Attributes:
-        age_s: a file is finished so long after its first line.
-        file_size_bytes: or when it has this size.
-        size_bytes: no more than this waits for being delivered, in all files together.
+        age_s: A file is closed this long after its first line was written.
+        file_size_bytes: A file is also closed when it reaches this size.
+        size_bytes: Maximum total size of the files that await delivery.
     """
 
     age_s: float
@@ -44,7 +45,7 @@ class SpoolLimits:
 
 
 class AccessLogWriter:
-    """Writes the files of a process. All calls block, and come one after the other."""
+    """Writes the spool files of a single process. All calls block and must not run concurrently."""
 
     def __init__(
         self, disk: Disk, directory: str, clock: Clock, random: Random, limits: SpoolLimits
@@ -59,10 +60,10 @@ class AccessLogWriter:
         self._began_s = 0.0
 
     def write(self, lines: Sequence[bytes]) -> bool:
-        """Puts lines down; False if too many wait already.
+        """Appends lines to the spool. Returns False if the spool is full.
 
         Raises:
-            StorageFullError, DeviceError: they can't be written.
+            StorageFullError, DeviceError: The lines cannot be written.
         """
         self.finish_if_due()
         if self._file is None:
@@ -74,7 +75,7 @@ class AccessLogWriter:
         return True
 
     def finish_if_due(self) -> None:
-        """Gives the file up if it has waited for long enough, or is large enough."""
+        """Closes the current file if it has reached the age or size limit."""
         if self._file is None:
             return
         age_s = self._clock.monotonic_s() - self._began_s
@@ -82,7 +83,7 @@ class AccessLogWriter:
             self.finish()
 
     def finish(self) -> None:
-        """Gives the file up, so that it is delivered. Harmless where there is none."""
+        """Closes the current file, if any, so that it can be delivered."""
         if self._file is not None:
             self._file.close()
             self._file = None
@@ -103,28 +104,28 @@ class AccessLogWriter:
 
 
 class AccessLogSpool:
-    """The `LogSpool` of `rucket.jobs.access_logs`. All calls block."""
+    """Implements `LogSpool` from `rucket.jobs.access_logs`. All calls block."""
 
     def __init__(self, disk: Disk, directory: str) -> None:
         self._disk = disk
         self._directory = directory
 
     def finished(self) -> Sequence[str]:
-        """The finished files, oldest first."""
+        """Returns the names of the completed files, oldest first."""
         names = names_in(self._disk, self._directory)
         return [name for name in names if self._is_finished(name)]
 
     def begun_ms(self, name: str) -> int:
-        """When the first line of one was written; 0 for a file of another program."""
+        """Returns the time of a file's first line, or 0 if Rucket did not create the file."""
         begun_ms = name.partition("-")[0]
         return int(begun_ms) if begun_ms.isdecimal() else 0
 
     def read(self, name: str) -> bytes:
-        """The lines in one."""
+        """Returns the log lines in a file."""
         return read_small_file(self._disk, posixpath.join(self._directory, name))
 
     def remove(self, name: str) -> None:
-        """Gives one up. After a power cut it may be there again."""
+        """Deletes a file. The deletion is not synced, so a power failure may undo it."""
         with suppress(FileNotFoundError):
             self._disk.remove(posixpath.join(self._directory, name))
 
@@ -134,11 +135,11 @@ class AccessLogSpool:
 
 
 def spooled_size_bytes(disk: Disk, directory: str) -> int:
-    """How much waits for being delivered; makes the directory where it is missing."""
+    """Returns the total size of the undelivered files. Creates the directory if necessary."""
     disk.make_directory(directory)
     size_bytes = 0
     for name in disk.list_directory(directory):
         path = posixpath.join(directory, name)
         with suppress(FileNotFoundError), closing(disk.open(path)) as file:
-            size_bytes += file.size_bytes()  # unless it has just been delivered
+            size_bytes += file.size_bytes()  # The file may have just been delivered.
     return size_bytes

@@ -1,4 +1,4 @@
-"""The manifest of a backup: JSON, written last. A backup without it is no backup.
+"""The JSON manifest of a backup. The manifest is written last and marks the backup as complete.
 
 ::
 
@@ -22,15 +22,15 @@ MANIFEST_NAME: Final = "manifest.json"
 
 @dataclass(frozen=True, slots=True)
 class BackupManifest:
-    """The contents of a backup.
+    """Describes the contents of a backup.
 
     Attributes:
-        created_ms: when it began, milliseconds since the Unix epoch.
-        position: the newest record of the log that it shows.
-        checkpoint: the name of the file with the rows.
-        blob_count, blob_bytes: of the blobs that rows name and that are there.
-        files: the crc of each small file, by its path below the data directory.
-        missing_blobs: ids of blobs that couldn't be read when it was made.
+        created_ms: Start time of the backup, in milliseconds since the Unix epoch.
+        position: Sequence number of the newest WAL record that the backup includes.
+        checkpoint: Name of the checkpoint file that contains the index rows.
+        blob_count, blob_bytes: Number and total size of the referenced blobs in the backup.
+        files: CRC of each small file, keyed by path relative to the data directory.
+        missing_blobs: IDs of the blobs that were unreadable when the backup was created.
     """
 
     node_id: str
@@ -52,15 +52,15 @@ BACKUP_MANIFEST: Final = DocumentFormat(BACKUP_FORMAT_VERSION, "backup", asdict,
 
 
 def read_manifest(disk: Disk, directory: str) -> BackupManifest:
-    """The manifest of the backup in a directory.
+    """Reads the manifest of the backup in `directory`.
 
     Raises:
-        FileNotFoundError: there is no complete backup.
-        CorruptionError, UnknownFormatError: it isn't what was written.
+        FileNotFoundError: The directory contains no complete backup.
+        CorruptionError, UnknownFormatError: The manifest is corrupt or has an unknown format.
     """
     return BACKUP_MANIFEST.read(disk, posixpath.join(directory, MANIFEST_NAME))
 
 
 def write_manifest(disk: Disk, directory: str, manifest: BackupManifest) -> None:
-    """Replaces the manifest: from now on the backup is this one. Durable on return."""
+    """Replaces the manifest, which commits the new backup. Durable on return."""
     BACKUP_MANIFEST.write(disk, posixpath.join(directory, MANIFEST_NAME), manifest)

@@ -1,10 +1,10 @@
-"""Flushes of the index: often enough that a power cut leaves little to replay.
+"""Flushes the index often enough to keep the replay after a power failure short.
 
-After a power cut a start applies the records again that were applied after the last `Store.flush`
-had begun. Their number doesn't tell how long that takes: a busy machine or a slow disk makes it
-many times as long. But it took about as long the first time, on this machine under its load. So
-that time counts: a flush begins when it has come to `SYNC_AFTER_S`, and if it comes to
-`REPLAY_S_MAX` before the flush has ended, writers wait for that.
+After a power failure, startup replays the records that were applied since the last `Store.flush`
+began. The number of records is a poor predictor of replay time, which a busy machine or slow disk
+can multiply. The time that the records originally took to apply is a better estimate. A flush
+starts when that time reaches `SYNC_AFTER_S`. If it reaches `REPLAY_S_MAX` during the flush, writers
+wait for the flush to finish.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 INTERVAL_S: Final = 5.0
 SYNC_AFTER_S: Final = 0.5
 REPLAY_S_MAX: Final = 1.0
-"""A start may take some times as long: nothing is in the page cache, and there is more than this to
-read. See docs/operations/sizing.md.
+"""Limit on the estimated replay time. A real start may take several times longer, because the page
+cache is cold and other data must be read too. See docs/operations/sizing.md.
 """
 
 LOOK_INTERVAL_S: Final = 0.25
@@ -30,11 +30,11 @@ _logger = logging.getLogger(__name__)
 
 
 class FlushedStore(Protocol):
-    """The store, as far as it matters here."""
+    """The subset of `Store` that flushing needs."""
 
     @property
     def applied_sequence_number(self) -> int:
-        """The newest record that the index shows."""
+        """The sequence number of the newest record applied to the index."""
         ...
 
     @property
@@ -48,9 +48,10 @@ class FlushedStore(Protocol):
 
 
 async def flush_often(store: FlushedStore, tasks: Tasks) -> NoReturn:
-    """Makes the index durable whenever it is time, for ever; where there is no room for that, again
-    after the interval. The first time is at once: records applied by a killed process aren't
-    durable yet.
+    """Runs forever, flushing the index whenever a flush is due.
+
+    If the disk is full, the flush is retried after the interval. The first flush is immediate,
+    because records applied by a killed process are not yet durable.
     """
     durable, waited_s, has_room = 0, INTERVAL_S, True
     while True:
@@ -65,11 +66,12 @@ async def flush_often(store: FlushedStore, tasks: Tasks) -> NoReturn:
 
 
 async def flush_if_there_is_room(store: FlushedStore, *, is_told: bool = False) -> bool:
-    """Makes the index durable; returns whether it could. Without that the log keeps the records
-    that the index could lose.
+    """Flushes the index. Returns False if the disk is full.
+
+    Until a flush succeeds, the WAL retains the records that the index could lose.
 
     Args:
-        is_told: whether a lack of room has been logged already.
+        is_told: Whether the lack of space has already been logged.
     """
     try:
         await store.flush()

@@ -1,11 +1,11 @@
-"""Leases: the read floors of the processes of a node, a locked file for each.
+"""Lease files, in which each process publishes its garbage collection watermark.
 
 ::
 
-    run/leases/NAME    floor (hlc, u64), count of publications (u64), crc over both (u32)
+    run/leases/NAME    watermark (HLC, u64), publication count (u64), crc over both (u32)
 
-The kernel drops the lock when the process ends, however it ends; a file without a lock no longer
-counts. It has its lock before it has its name, so that a new one always counts.
+The kernel releases a file's lock when the process exits for any reason, and an unlocked file is
+ignored. A file is locked before it is linked, so a new lease is never ignored.
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ _logger = logging.getLogger(__name__)
 
 
 def encode_lease(floor_hlc: int, publication: int) -> bytes:
-    """The content of a file."""
+    """Encodes the contents of a lease file."""
     content = _LEASE.pack(floor_hlc, publication)
     return content + _CRC.pack(crc32c(content))
 
 
 def decode_lease(data: bytes) -> tuple[int, int] | None:
-    """Floor and count of publications; None if it isn't whole, as one that is being written."""
+    """Decodes the watermark and publication count. Returns None for a torn or invalid file."""
     content = data[: _LEASE.size]
     if len(data) != LEASE_SIZE_BYTES or _CRC.unpack_from(data, _LEASE.size)[0] != crc32c(content):
         return None
@@ -47,11 +47,11 @@ def decode_lease(data: bytes) -> tuple[int, int] | None:
 
 
 class LeaseFile:
-    """The `FloorLease` of a process. All calls block, and come one after the other.
+    """The `FloorLease` of a process. All calls block and must not run concurrently.
 
     Args:
-        directory: of all leases; made when it is needed.
-        name: one that no process ever had.
+        directory: The directory of all lease files, created on demand.
+        name: A file name that no process has used before.
     """
 
     def __init__(self, disk: Disk, directory: str, name: str) -> None:
@@ -81,7 +81,7 @@ class LeaseFile:
         self._file = file
 
     def close(self) -> None:
-        """Gives the lease up. Closing twice is harmless."""
+        """Releases the lease. Idempotent."""
         if self._file is not None:
             with contextlib.suppress(FileNotFoundError, DeviceError):
                 self._disk.remove(f"{self._directory}/{self._name}")
@@ -91,7 +91,7 @@ class LeaseFile:
 
 @dataclass(slots=True)
 class _Seen:
-    """A lease as it was seen: since when it has said the same."""
+    """The last observed contents of a lease, and the time at which they were first observed."""
 
     floor_hlc: int
     publication: int
@@ -100,10 +100,10 @@ class _Seen:
 
 
 class LeaseFiles:
-    """All leases of a node. All calls block.
+    """Reads all lease files of a node. All calls block.
 
     Args:
-        silence_s_max: a process that has published nothing for so long isn't waited for any more.
+        silence_s_max: The lease of a process that has published nothing for this long is ignored.
     """
 
     def __init__(self, disk: Disk, directory: str, clock: Clock, silence_s_max: float) -> None:
@@ -114,10 +114,10 @@ class LeaseFiles:
         self._seen: dict[str, _Seen] = {}
 
     def lowest_floor_hlc(self) -> int | None:
-        """Down to where any process reads; None if none does.
+        """Returns the lowest watermark of all processes, or None if no process has a lease.
 
         Raises:
-            DeviceError: they can't be read.
+            DeviceError: The lease files cannot be read.
         """
         names = names_in(self._disk, self._directory)
         self._seen = {name: seen for name, seen in self._seen.items() if name in names}
@@ -129,7 +129,7 @@ class LeaseFiles:
         try:
             file = self._disk.open(path)
         except FileNotFoundError:
-            return None  # its process has just given it up
+            return None  # The process has just released the lease.
         try:
             if file.try_lock():
                 with contextlib.suppress(FileNotFoundError):
@@ -139,7 +139,7 @@ class LeaseFiles:
         finally:
             file.close()
         if lease is None:
-            return 0  # caught in the middle: nothing is removed until the next look
+            return 0  # The file is being written. Remove nothing until the next check.
         return self._floor_unless_silent(name, *lease)
 
     def _floor_unless_silent(self, name: str, floor_hlc: int, publication: int) -> int | None:

@@ -1,11 +1,12 @@
-"""Cursors of the consumers of the log: small files, one for each. The log keeps records that a
-consumer hasn't read. Streams, which all nodes of a cluster have to know, are in the index instead
-(`rucket.state.rules.stream_rules`).
+"""Cursor files for WAL consumers. The WAL retains the records that a consumer has not yet read.
+
+Each consumer has its own file. The positions of streams, which all nodes of a cluster must know,
+are stored in the index instead (`rucket.state.rules.stream_rules`).
 
 ::
 
     {"format_version": 1, "check": CRC32C of the JSON of "cursor",
-     "cursor": {"position": sequence number of the last record that is done with}}
+     "cursor": {"position": sequence number of the last processed record}}
 """
 
 from __future__ import annotations
@@ -40,23 +41,23 @@ _logger = logging.getLogger(__name__)
 
 
 class LogCursors:
-    """The cursors in `directory`. All calls block."""
+    """The cursor files in `directory`. All calls block."""
 
     def __init__(self, disk: Disk, directory: str) -> None:
         self._disk = disk
         self._directory = directory
 
     def names(self) -> list[str]:
-        """The consumers that have a cursor."""
+        """Returns the names of the consumers that have a cursor."""
         found = names_in(self._disk, self._directory)
         return [name.removesuffix(_SUFFIX) for name in found if name.endswith(_SUFFIX)]
 
     def load(self, name: str) -> int | None:
-        """The last record that the consumer is done with; None if it has no cursor.
+        """Returns the last record that a consumer has processed, or None if it has no cursor.
 
         Raises:
-            CorruptionError, UnknownFormatError: it isn't what was written.
-            DeviceError: it can't be read.
+            CorruptionError, UnknownFormatError: The file is corrupt or has an unknown format.
+            DeviceError: The file cannot be read.
         """
         try:
             return LOG_CURSOR.read(self._disk, self._path(name))
@@ -64,20 +65,20 @@ class LogCursors:
             return None
 
     def save(self, name: str, position: int) -> None:
-        """Moves the cursor; durable on return. A crash leaves it here or there.
+        """Atomically updates a cursor. Durable on return.
 
         Raises:
-            StorageFullError, DeviceError: it can't be written; the old one is still there.
+            StorageFullError, DeviceError: The file cannot be written. The old cursor is kept.
         """
         self._disk.make_directory(self._directory)
         LOG_CURSOR.write(self._disk, self._path(name), position)
 
     def remove(self, name: str) -> None:
-        """Forgets a consumer that is no more; harmless where there is none. Durable on return."""
+        """Removes a consumer's cursor, if it exists. Durable on return."""
         with contextlib.suppress(FileNotFoundError):
             self._disk.remove(self._path(name))
-        # Also where it is gone already: its remover may have been killed before that was durable,
-        # and it would come back to hold the log.
+        # Sync even if the file was already gone. An earlier removal may not be durable, and the
+        # cursor would then reappear and pin the WAL.
         with contextlib.suppress(FileNotFoundError):
             self._disk.sync_directory(self._directory)
 
@@ -86,11 +87,11 @@ class LogCursors:
 
 
 class LogNeededByCursors:
-    """The first record that consumers of the log need (a bound of `rucket.store.store.Store`).
+    """Reports to `rucket.store.store.Store` which part of the WAL the consumers still need.
 
     Args:
-        backlog_bytes_max: a consumer that is further behind loses its place, so that one which
-            stands still doesn't fill the disk.
+        backlog_bytes_max: A consumer that falls further behind loses its position, so that a
+            stalled consumer cannot fill the disk.
     """
 
     def __init__(self, cursors: LogCursors, log: Wal, backlog_bytes_max: int) -> None:
@@ -99,8 +100,8 @@ class LogNeededByCursors:
         self._backlog_bytes_max = backlog_bytes_max
 
     def first_needed(self) -> int | None:
-        """The sequence number of the first record that is still needed; None if there are no
-        consumers. Blocks.
+        """Returns the first record that is still needed, or None if there are no consumers.
+        Blocks.
         """
         wanted = [self._wanted(name) for name in self._cursors.names()]
         if not wanted:
@@ -120,20 +121,20 @@ class LogNeededByCursors:
 
 
 class ClosableIndex(IndexReader, Protocol):
-    """An index that is read for a moment."""
+    """An index reader that is opened for a brief read."""
 
     def close(self) -> None:
-        """Gives its files back."""
+        """Closes the reader."""
         ...
 
 
 class LogNeededByStreams:
-    """The first record that streams need of the log.
+    """Reports which part of the WAL the streams still need.
 
     Args:
-        open_index: the index, to be read in another thread than the node reads it in.
-        backlog_bytes_max: as for cursors.
-        own_backlogs: the same for streams that have a bound of their own, by name.
+        open_index: Opens a separate index reader, because this class runs in another thread.
+        backlog_bytes_max: See `LogNeededByCursors`.
+        own_backlogs: Overrides of `backlog_bytes_max`, keyed by stream name.
     """
 
     def __init__(
@@ -149,7 +150,7 @@ class LogNeededByStreams:
         self._own_backlogs = own_backlogs
 
     def first_needed(self) -> int | None:
-        """As `LogNeededByCursors.first_needed`."""
+        """See `LogNeededByCursors.first_needed`."""
         with contextlib.closing(self._open_index()) as index, index.snapshot() as snapshot:
             found = stream_positions(snapshot)
         first_by_backlog: dict[int, int] = {}

@@ -1,7 +1,7 @@
-"""The read lease of a node of a cluster, in memory that all its processes share.
+"""The read lease of a cluster node, stored in memory that all processes of the node share.
 
-While it lasts, the node's index shows all that any node has acknowledged, so that reads wait for no
-other process. `rucket.cluster.consensus.leases` says why that is true.
+While the lease is valid, the node's index contains every write that any node has acknowledged, so
+reads need not wait for another process. `rucket.cluster.consensus.leases` explains why.
 """
 
 from __future__ import annotations
@@ -14,10 +14,12 @@ _MICROSECONDS: Final = 1_000_000
 
 
 class ReadLease:
-    """Until when reads need no question to the leader, by the clock that all processes share.
+    """The time until which reads need not contact the leader, on the clock that all processes
+    share.
 
     Args:
-        word: `SIZE_BYTES`, zero at first, which are read and written in one piece.
+        word: A shared word of `SIZE_BYTES` bytes, initially zero, that is read and written
+            atomically.
     """
 
     __slots__ = ("_is_withheld", "_word")
@@ -27,18 +29,20 @@ class ReadLease:
         self._is_withheld = False
 
     def is_valid(self, now_s: float) -> bool:
-        """Whether the index shows now all that is acknowledged."""
+        """Returns whether the index is known to contain all acknowledged writes."""
         return now_s * _MICROSECONDS < self._word[0]
 
     def last_until(self, until_s: float) -> None:
-        """It lasts until then, unless it is ended."""
+        """Extends the lease until `until_s`, unless leases are being withheld."""
         self._word[0] = 0 if self._is_withheld else int(until_s * _MICROSECONDS)
 
     def end(self) -> None:
-        """There is, or may be, something that the index doesn't show."""
+        """Revokes the lease, because the index may be missing a committed write."""
         self._word[0] = 0
 
     def withhold(self, *, is_so: bool) -> None:
-        """Has none begin while the index lacks room for what is committed."""
+        """Revokes the lease and sets whether to withhold new leases, as needed when the index is
+        full.
+        """
         self._is_withheld = is_so
         self.end()

@@ -1,7 +1,7 @@
-"""Building an index again: from a checkpoint, if there is one that the log reaches, and the log.
+"""Rebuilds the index from the WAL, starting from a checkpoint if a usable checkpoint exists.
 
-The new index is the same, row by row: the index is a function of the log, and a checkpoint is that
-function at one position.
+The rebuilt index is identical row for row, because the index is a deterministic function of the WAL
+and a checkpoint is the result of that function at a given position.
 """
 
 from __future__ import annotations
@@ -38,17 +38,17 @@ _ENTRIES_PER_TRANSACTION: Final = 2_000
 
 
 def is_reached(checkpoint: CheckpointFile, log: LogExtent) -> bool:
-    """Whether the log goes on where a checkpoint ends, and knows all that it shows."""
+    """Returns whether the WAL continues from a checkpoint's position without a gap."""
     return log.first_sequence_number - 1 <= checkpoint.position <= log.last_sequence_number
 
 
 def load_checkpoint(
     index: Index, disk: Disk, checkpoint: CheckpointFile, progress: Progress
 ) -> None:
-    """Fills an empty index with the rows of a checkpoint.
+    """Loads the rows of a checkpoint into an empty index.
 
     Raises:
-        CorruptionError: the checkpoint isn't what was written; the index holds a part of it.
+        CorruptionError: The checkpoint is corrupt. The index is left partially loaded.
     """
     frames = read_checkpoint(disk, checkpoint.path)
     row_count = 0
@@ -72,7 +72,7 @@ def load_checkpoint(
 
 
 def put_rows(transaction: Transaction, rows: Iterable[TableRow]) -> None:
-    """Writes rows of any tables."""
+    """Writes rows that may belong to different tables."""
     for table, key, value, attachment in rows:
         transaction.put(table, key, value, attachment)
 
@@ -86,22 +86,23 @@ def clear_rows(transaction: Transaction) -> None:
 
 
 class CheckpointSource:
-    """The source of rows for an index that has to be built again in its place."""
+    """Supplies checkpoint rows for rebuilding an index in place."""
 
     def __init__(self, disk: Disk, directory: str) -> None:
         self._disk = disk
         self._directory = directory
 
     def forget_after(self, position: int) -> None:
-        """Removes checkpoints that show lost records, after `position`. Durable on return."""
+        """Durably removes the checkpoints after `position`, which include lost records."""
         forget_checkpoints_after(self._disk, self._directory, position)
 
     def fill(self, transaction: Transaction, log: LogExtent) -> None:
-        """Puts the rows of the newest checkpoint that the log reaches in the place of all that are
-        there; none, where the log is complete.
+        """Replaces all rows with the contents of the newest checkpoint that the WAL continues from.
+
+        If there is no such checkpoint but the WAL is complete, the index is just cleared.
 
         Raises:
-            CorruptionError: the log isn't complete, and there is no checkpoint that it reaches.
+            CorruptionError: The WAL is incomplete, and no checkpoint covers the missing part.
         """
         for checkpoint in reversed(list_checkpoints(self._disk, self._directory)):
             if is_reached(checkpoint, log):
@@ -122,7 +123,7 @@ class CheckpointSource:
 def replay_entries(
     index: Index, batches: Iterable[Sequence[LogEntry]], last: int, progress: Progress
 ) -> int:
-    """Applies records that follow on the position of the index; returns its new position."""
+    """Applies the records that follow the index's position, and returns the new position."""
     with index.snapshot() as snapshot:
         position, _ = applied_position(snapshot)
         recent = RecentOutcomes(snapshot)

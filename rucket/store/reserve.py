@@ -1,15 +1,16 @@
-"""Room that is kept so that a full disk can be emptied.
+"""Reserves disk space so that data can still be deleted when the disk is full.
 
-Every removal takes some room before it gives any back: a record of the log, pages of the index. So
-writes that make a store larger stop early::
+A delete needs some space, for a WAL record and index pages, before it frees any. Writes that grow
+the store are therefore refused early::
 
-    free bytes   ≥ 2 reserves   new blobs, whole segments of the log, checkpoints
-                 ≥ 1 reserve    commands that store something
-                 less           removals, as long as there is any room
-    none left                   the reserve itself, a file of that size, is given back
+    free space     permitted writes
+    ≥ 2 reserves   new blobs, full-size WAL segments, checkpoints
+    ≥ 1 reserve    commands that store data
+    less           deletes, while any space remains
+    none           deletes, after the reserve file has been released
 
-The file is for the case that another program has filled the disk. While it isn't there, only
-removals are taken; it is made again as soon as there is room for two.
+The reserve file protects against another program filling the disk. While the file is absent, only
+deletes are accepted. The file is recreated as soon as twice its size is free.
 """
 
 from __future__ import annotations
@@ -50,7 +51,7 @@ RESERVE_BYTES_MAX: Final = 64 * 1024 * 1024
 LOOK_INTERVAL_S: Final = 0.25
 
 _RESERVE_SHARE: Final = 16
-"""On a small disk the reserve is this part of it."""
+"""On a small disk, the reserve is 1/16 of the capacity."""
 
 _STORING: Final = (
     CompleteMultipartUpload,
@@ -75,37 +76,38 @@ _logger = logging.getLogger(__name__)
 
 
 def reserve_bytes(capacity_bytes: int) -> int:
-    """How large the reserve of a disk is."""
+    """Returns the size of the reserve for a disk of the given capacity."""
     return min(RESERVE_BYTES_MAX, capacity_bytes // _RESERVE_SHARE)
 
 
 def free_beyond_reserve(disk: Disk, path: str) -> int:
-    """The room of a disk for writes that make a store larger; less than 0 where only removals may
-    go on.
+    """Returns the space available for growing the store. Negative if only deletes are allowed.
 
     Raises:
-        FileNotFoundError: there is no such directory.
-        DeviceError: the room isn't known.
+        FileNotFoundError: The directory does not exist.
+        DeviceError: The free space cannot be determined.
     """
     return disk.free_bytes(path) - 2 * reserve_bytes(disk.capacity_bytes(path))
 
 
 def stores(command: Record) -> bool:
-    """Whether a command is refused when the room that is left is for removals. All others give back
-    room, sooner or later, are needed for that, or keep a cluster going.
+    """Returns whether a command must be refused when the remaining space is reserved for deletes.
+
+    All other commands eventually free space, are needed to free space, or keep the cluster running.
     """
     if isinstance(command, PutBucketConfiguration):
         return command.configuration != _LIFECYCLE and command.document is not None
-    if isinstance(command, ChangeObject):  # a lock may be in the way of removals
+    # Lock changes are allowed, because a lock may block a delete.
+    if isinstance(command, ChangeObject):
         return command.changes.tags is not None or command.changes.acl is not None
     return isinstance(command, _STORING)
 
 
 class Reserve:
-    """The reserve of the disk that log and index are on. Calls block for a moment.
+    """The reserve on the disk that holds the WAL and the index. Calls block briefly.
 
     Attributes:
-        has_room: whether commands that store something are taken, as `look` has found last.
+        has_room: Whether commands that store data are accepted, as of the last call to `look`.
     """
 
     def __init__(self, disk: Disk, directory: str) -> None:
@@ -115,14 +117,14 @@ class Reserve:
         self.has_room = True
 
     def look(self) -> None:
-        """Looks how much room there is, and makes the file where it is missing and fits."""
+        """Checks the free space, and creates the reserve file if it is missing and fits."""
         had_room = self.has_room
         try:
             self.has_room = self._look()
         except StorageFullError:
             self.has_room = False
         except (DeviceError, FileNotFoundError):
-            self.has_room = True  # the next write meets the error, and reports it
+            self.has_room = True  # The next write will hit the error and report it.
         if had_room and not self.has_room:
             _logger.error(
                 "the disk of %s is full: writes are answered 503 until it has room again. Reads, "
@@ -156,12 +158,11 @@ class Reserve:
                 file.link(self._path)
 
     def release(self) -> bool:
-        """Gives the room of the file back, for a removal that found none. Returns whether there was
-        any to give.
-        """
+        """Deletes the reserve file to free space for a delete. Returns whether space was freed."""
         try:
             self._disk.remove(self._path)
-            self._disk.sync_directory(self._directory)  # some give blocks back no earlier
+            # Some file systems free the blocks only now.
+            self._disk.sync_directory(self._directory)
         except (OperatingError, FileNotFoundError):
             return False
         self.has_room = False
@@ -172,7 +173,9 @@ class Reserve:
         return True
 
     def release_for_start(self) -> None:
-        """Gives it back if a start may need it: processes make some small files."""
+        """Releases the reserve if startup may need the space for the small files that it
+        creates.
+        """
         with suppress(OperatingError, FileNotFoundError):
             capacity_bytes = self._disk.capacity_bytes(self._directory)
             if self._disk.free_bytes(self._directory) < reserve_bytes(capacity_bytes):
@@ -180,7 +183,7 @@ class Reserve:
 
 
 async def watch_reserve(reserve: Reserve, tasks: Tasks) -> NoReturn:
-    """Looks again and again, for ever."""
+    """Runs forever, checking the reserve periodically."""
     while True:
         await tasks.run_blocking(reserve.look)
         await tasks.sleep(LOOK_INTERVAL_S)

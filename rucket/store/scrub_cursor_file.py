@@ -1,10 +1,10 @@
-"""The file that keeps a `ScrubCursor` across restarts: JSON, replaced as a whole.
+"""The JSON file that persists a `ScrubCursor` across restarts. The file is replaced atomically.
 
 ::
 
     {"format_version": 1, "check": CRC32C of the JSON of "cursor", "cursor": {…}}
 
-It is a note and no promise: a scrubber without it begins a new cycle.
+The file is only a hint. Without it, the scrubber starts a new cycle.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ def _to_json(cursor: ScrubCursor) -> dict[str, Any]:
         "error_count": cursor.error_count,
         "last_completed_ms": cursor.last_completed_ms,
     }
-    if cursor.first_blob:  # releases that don't know it go on to the last blob
+    if cursor.first_blob:  # Older releases ignore this field and stop at the last blob.
         fields["first_blob"] = cursor.first_blob.hex()
     return fields
 
@@ -53,18 +53,18 @@ SCRUB_CURSOR: Final = DocumentFormat(SCRUB_CURSOR_FORMAT_VERSION, "cursor", _to_
 
 
 class ScrubCursorFile:
-    """The `CursorKeeper` of `rucket.jobs.scrubbing`. All calls block."""
+    """Implements `CursorKeeper` from `rucket.jobs.scrubbing`. All calls block."""
 
     def __init__(self, disk: Disk, path: str) -> None:
         self._disk = disk
         self._path = path
 
     def load(self) -> ScrubCursor | None:
-        """The cursor that was saved; None if none ever was.
+        """Returns the saved cursor, or None if no cursor has been saved.
 
         Raises:
-            CorruptionError, UnknownFormatError: it isn't what was written.
-            DeviceError: it can't be read.
+            CorruptionError, UnknownFormatError: The file is corrupt or has an unknown format.
+            DeviceError: The file cannot be read.
         """
         try:
             return SCRUB_CURSOR.read(self._disk, self._path)
@@ -72,10 +72,10 @@ class ScrubCursorFile:
             return None
 
     def save(self, cursor: ScrubCursor) -> None:
-        """Replaces the cursor; a crash leaves the one or the other.
+        """Atomically replaces the saved cursor.
 
         Raises:
-            StorageFullError, DeviceError: it can't be written; the old one stays.
+            StorageFullError, DeviceError: The file cannot be written. The old cursor is kept.
         """
         self._disk.make_directory(posixpath.dirname(self._path))
         SCRUB_CURSOR.write(self._disk, self._path, cursor)

@@ -1,11 +1,11 @@
-"""Small documents: versioned, checked, each in a file of its own that is replaced as a whole.
+"""Small JSON documents with a version and a checksum, each in an atomically replaced file.
 
 ::
 
     {"format_version": 1, "check": CRC32C of the JSON of the content, keys sorted, NAME: content}
 
-Only this module knows how they are written. Their contents and names are up to the modules that
-have one.
+This module defines the envelope and the file handling. Each client module defines its own content
+and file name.
 """
 
 from __future__ import annotations
@@ -32,14 +32,14 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class DocumentFormat(Generic[T]):
-    """A kind of document.
+    """The format of a kind of document.
 
     Attributes:
-        format_version: that is written, and the only one that is read.
-        content_name: the key of the content.
-        to_json: makes a content of JSON's types of a value.
-        of_json: makes a value of a content; it may raise ValueError, KeyError and TypeError where
-            that isn't valid.
+        format_version: The version that is written, and the only version that is accepted.
+        content_name: The JSON key of the content.
+        to_json: Converts a value to JSON-compatible content.
+        of_json: Converts content to a value. May raise ValueError, KeyError or TypeError for
+            invalid content.
     """
 
     format_version: int
@@ -48,7 +48,7 @@ class DocumentFormat(Generic[T]):
     of_json: Callable[[Any], T]
 
     def encode(self, value: T) -> bytes:
-        """The bytes of a document."""
+        """Encodes a value as a document."""
         content = self.to_json(value)
         document = {
             "format_version": self.format_version,
@@ -58,11 +58,11 @@ class DocumentFormat(Generic[T]):
         return json.dumps(document, indent=2).encode() + b"\n"
 
     def decode(self, text: bytes, name: str) -> T:
-        """The value that `encode` made `text` of.
+        """Decodes a document that `encode` produced.
 
         Raises:
-            CorruptionError: it isn't what was written.
-            UnknownFormatError: a newer Rucket wrote it.
+            CorruptionError: The document is corrupt.
+            UnknownFormatError: The document was written by a newer version of Rucket.
         """
         try:
             document = json.loads(text)
@@ -77,17 +77,17 @@ class DocumentFormat(Generic[T]):
             raise CorruptionError(name, "it isn't what was written") from error
 
     def read(self, disk: Disk, path: str) -> T:
-        """The value in a file. Blocks.
+        """Reads and decodes a document file. Blocks.
 
         Raises:
-            FileNotFoundError: there is none.
-            CorruptionError, UnknownFormatError: as `decode`.
-            DeviceError: it can't be read.
+            FileNotFoundError: The file does not exist.
+            CorruptionError, UnknownFormatError: See `decode`.
+            DeviceError: The file cannot be read.
         """
         return self.decode(read_small_file(disk, path), path)
 
     def write(self, disk: Disk, path: str, value: T) -> None:
-        """As `replace_small_file`."""
+        """Encodes a value and writes it with `replace_small_file`."""
         replace_small_file(disk, path, self.encode(value))
 
 
@@ -96,21 +96,21 @@ def _check(content: object) -> int:
 
 
 def read_small_file(disk: Disk, path: str) -> bytes:
-    """All of a small file. Blocks.
+    """Reads the entire contents of a small file. Blocks.
 
     Raises:
-        FileNotFoundError: there is none.
-        DeviceError: it can't be read.
+        FileNotFoundError: The file does not exist.
+        DeviceError: The file cannot be read.
     """
     with closing(disk.open(path)) as file:
         return file.read_at(0, file.size_bytes())
 
 
 def make_small_file(disk: Disk, path: str, data: Buffer) -> None:
-    """Makes a file that isn't there: whole, durably, or not at all. Blocks.
+    """Atomically and durably creates a file that does not exist yet. Blocks.
 
     Raises:
-        StorageFullError, DeviceError: it can't be written.
+        StorageFullError, DeviceError: The file cannot be written.
     """
     directory = posixpath.dirname(path)
     with closing(disk.create_unnamed(directory)) as file:
@@ -121,21 +121,21 @@ def make_small_file(disk: Disk, path: str, data: Buffer) -> None:
 
 
 def replace_small_file(disk: Disk, path: str, data: Buffer) -> None:
-    """Writes a small file, whose directory is there. A crash leaves the old content or the new one;
-    durable on return. Blocks.
+    """Atomically and durably writes a small file in an existing directory. Blocks.
 
     Raises:
-        StorageFullError, DeviceError: it can't be written; the old file stays.
+        StorageFullError, DeviceError: The file cannot be written. The old file is kept.
     """
-    # It gets its name once it is synced: a file with that name is always whole.
+    # The file is renamed only after the sync, so a file at `path` is always complete.
     write_anew(disk, path + _UNFINISHED_SUFFIX, data)
     disk.rename(path + _UNFINISHED_SUFFIX, path)
     disk.sync_directory(posixpath.dirname(path))
 
 
 def write_anew(disk: Disk, path: str, data: Buffer) -> None:
-    """Writes a file in place of one that a crash may have left. Durable on return, but for its
-    name. Blocks.
+    """Writes and syncs a file, replacing any file left by a crash. Blocks.
+
+    The directory is not synced.
     """
     with suppress(FileNotFoundError):
         disk.remove(path)
@@ -145,7 +145,7 @@ def write_anew(disk: Disk, path: str, data: Buffer) -> None:
 
 
 def names_in(disk: Disk, directory: str) -> list[str]:
-    """The names in a directory, sorted; none where it is missing. Blocks."""
+    """Returns the sorted names in a directory, or an empty list if it is missing. Blocks."""
     try:
         return disk.list_directory(directory)
     except FileNotFoundError:

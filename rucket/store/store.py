@@ -1,10 +1,12 @@
-"""The store: a log, and an index that is a function of it.
+"""The metadata store, which consists of a log and an index derived from that log.
 
-Order, for every command: into the log, synced, applied, the index committed, answered. Nothing can
-be read before it is durable, and nothing is answered before it can be read. The log may be one
-node's WAL or, later, Raft: the store doesn't know. Nor does it know whether the log was told
-to sync later (`rucket.store.sync_strategy`); data that must not outlive its log entries waits for
-`Log.sync`.
+Every command is appended to the log, synced, applied and committed to the index, and then
+acknowledged. A write is therefore durable before it is visible, and visible before it is
+acknowledged.
+
+The store does not know whether the log is a local WAL or is replicated by Raft. It also does not
+know whether the log defers its syncs (`rucket.store.sync_strategy`). Any change that must not
+outlive its log entries waits for `Log.sync`.
 """
 
 from __future__ import annotations
@@ -52,26 +54,26 @@ _logger = logging.getLogger(__name__)
 
 
 class CommandRefusedError(OperatingError):
-    """The payload isn't a command that this node understands; nothing happened."""
+    """The payload is not a command that this node understands. Nothing was changed."""
 
 
 class NeedsLog(Protocol):
-    """A reader that still needs a part of the log."""
+    """A consumer for which part of the log must be retained."""
 
     def first_needed(self) -> int | None:
-        """The sequence number of the first record that is still needed; None for none. Blocks."""
+        """Returns the first record that is still needed, or None if no record is needed. Blocks."""
         ...
 
 
 class Store:
-    """One node's metadata. Call `recover`, then `run`, which serves until it is cancelled.
+    """The metadata store of a node. Call `recover` and then `run`, which serves until cancelled.
 
     Args:
-        log_users: the log keeps all records that one of these needs.
-        row_source: for a log that need not be durable when it is applied, and may have lost records
-            that the index shows.
-        reserve: room for removals on the disk of log and index.
-        before_commit: sees changed rows before they are committed.
+        log_users: The log retains every record that any of these consumers needs.
+        row_source: Used to rebuild the index if a log with deferred syncs has lost records that the
+            index has already applied.
+        reserve: Space reserved for deletes on the disk of the log and the index.
+        before_commit: Called with each transaction before it is committed.
     """
 
     def __init__(
@@ -94,7 +96,8 @@ class Store:
         self._row_source = row_source
         self._reserve = reserve
         self._before_commit = before_commit
-        self._refused: list[bytes] = []  # for want of room, while the reserve is being released
+        # Refused for lack of space, and waiting for the reserve to be released.
+        self._refused: list[bytes] = []
         self._lease = lease or ReadLease()
         self._waiting: dict[bytes, list[Done]] = {}
         self._recent: RecentOutcomes | None = None
@@ -108,23 +111,22 @@ class Store:
         self.applied_sequence_number = 0
 
     def recover(self, acknowledged: int = 0) -> int:
-        """Brings the index up to the end of the log. Blocks.
+        """Replays the log into the index. Blocks.
 
-        Unless the log was told to sync later, nothing is applied before it is durable, so that an
-        index, or anything else, that shows more than the log holds tells that the log has lost
-        records. That is refused: to go on would lose them for good. A log that syncs later may have
-        lost records that it never promised to keep: then the index is built again.
+        By default, records are durable before they are applied. If the index or another source is
+        ahead of the log, the log must then have lost records. Recovery refuses to continue, because
+        that would make the loss permanent. A log with deferred syncs is allowed to lose its newest
+        records, and in that case the index is rebuilt.
 
         Args:
-            acknowledged: a record that is known to have been durable in the log, from any other
-                source; 0 if there is none.
+            acknowledged: A record that another source knows to have been durable in the log, or 0.
 
         Returns:
-            How many entries were replayed.
+            The number of entries replayed.
 
         Raises:
-            CorruptionError: entries of the log, or rows, aren't what was written.
-            UnknownFormatError: a newer Rucket wrote them.
+            CorruptionError: Log entries or index rows are corrupt.
+            UnknownFormatError: The data was written by a newer version of Rucket.
         """
         with self._index.snapshot() as snapshot:
             applied, hlc = applied_position(snapshot)
@@ -140,7 +142,7 @@ class Store:
         self.applied_sequence_number = applied
         batch: list[LogEntry] = []
         for entries in self._log.replay(applied):
-            # The log's own last segment may be empty, and an older index knows older stamps only.
+            # The last log segment may be empty, and an older index has only older timestamps.
             self._log.observe(entries[-1].hlc)
             batch.extend(entries)
             if len(batch) >= _REPLAY_ENTRIES_PER_TRANSACTION:
@@ -155,7 +157,7 @@ class Store:
         return self.applied_sequence_number - applied
 
     def _build_again(self, source: CheckpointSource, applied: int) -> int:
-        """Fills the index from another source; returns up to where it shows the log then."""
+        """Reloads the index from a checkpoint and returns the new applied position."""
         extent = LogExtent(self._log.first_sequence_number(), self._log.last_sequence_number())
         _logger.error(
             "LOST: records %d to %d were acknowledged, but not yet synced (storage.sync.metadata) "
@@ -194,14 +196,14 @@ class Store:
             )
 
     async def run(self) -> None:
-        """Carries out commands until it is cancelled.
+        """Executes commands until cancelled.
 
-        Where the index has no room for entries that are in the log already, their waiting requests
-        are told that the outcome isn't known yet, further commands are refused, and the entries are
-        applied when there is room again.
+        If the index has no space for entries that are already in the log, the waiting requests
+        receive an unknown outcome and new commands are refused. The entries are applied once space
+        is available.
 
         Raises:
-            OperatingError: the node can't go on; it has to be started, and recover, again.
+            OperatingError: The node cannot continue and must restart and recover.
         """
         assert self._recent is not None, "recover comes first"
         self._running = True
@@ -211,14 +213,15 @@ class Store:
             self._running = False
 
     def is_ready(self) -> bool:
-        """Whether commands are taken, as far as is known."""
+        """Returns whether the store is believed to accept commands."""
         return self._running and not self._refusing and not self._unapplied
 
     async def read_barrier(self) -> None:
-        """Returns when the index shows everything that was acknowledged before the call.
+        """Waits until the index contains every write that was acknowledged before the call.
 
         Raises:
-            StorageFullError: it has no room for some of that, which other nodes may have shown.
+            StorageFullError: The index has no space for some writes that other nodes may already
+                have served.
         """
         await self._log.read_barrier()
         if self._unapplied:
@@ -239,13 +242,14 @@ class Store:
         return outcome
 
     def submit(self, payload: bytes, done: Done, first_sent_at: int | None = None) -> None:
-        """Takes an encoded command. `done` is called once, with its outcome or the reason why it
-        wasn't taken. A command whose commit id is known already isn't carried out again.
+        """Submits an encoded command. A command with a known commit ID is not executed again.
+
+        `done` is called exactly once, with the outcome or with the reason for the refusal.
 
         Args:
-            first_sent_at: None for a command that was never sent before. Otherwise how far the log
-                had been applied, at least, when it was sent first: if outcomes since then have been
-                forgotten, it may be one of those, and is answered with CommitUnknownError.
+            first_sent_at: None for a first attempt. For a retry, a lower bound on the applied
+                position at the time of the first attempt. If outcomes after that position have
+                expired, the command may already have run, and the result is CommitUnknownError.
         """
         assert self._recent is not None
         try:
@@ -288,8 +292,10 @@ class Store:
 
     @property
     def replay_s(self) -> float:
-        """How long it took to apply the records that a power cut could take from the index now, and
-        a start would apply again; 0 if there was no room to make the index durable.
+        """The estimated replay time after a power failure at this moment.
+
+        This is the time spent applying records since the last flush, or 0 if the last flush failed
+        for lack of space.
         """
         return max(0.0, self._applying_s - self._durable_s)
 
@@ -319,7 +325,7 @@ class Store:
             self._tasks.spawn_essential(self._apply_later(), "apply-later")
         if not self._is_syncing_index or self.replay_s < REPLAY_S_MAX:
             return None
-        # Until the sync has ended: a power cut before that would leave too much to apply again.
+        # Pause until the sync ends. Otherwise, a power failure would leave too much to replay.
         self._pause = self._tasks.promise()
         return self._pause
 
@@ -333,7 +339,7 @@ class Store:
             self._apply(entries)
 
     def _forget_unapplied_outcomes(self) -> None:
-        """Outcomes of a failed transaction aren't in the index."""
+        """Reloads the recent outcomes from the index, dropping those of a failed transaction."""
         with self._index.snapshot() as snapshot:
             self._recent = RecentOutcomes(snapshot)
 
@@ -375,7 +381,7 @@ class Store:
             self._tasks.spawn_essential(self._use_reserve(self._reserve, error), "use-reserve")
 
     async def _use_reserve(self, reserve: Reserve, error: StorageFullError) -> None:
-        """Gives the room of the reserve to removals that the log had none for."""
+        """Releases the reserve and resubmits the deletes for which the log had no space."""
         is_released = await self._tasks.run_blocking(reserve.release)
         refused, self._refused = self._refused, []
         if not is_released:
@@ -407,21 +413,20 @@ class Store:
         await self._log.sync()
 
     def request_sync(self, done: Callable[[OperatingError | None], None]) -> None:
-        """Calls `done` once, when everything that the index shows now survives a power cut, or
-        with why that can't be said.
+        """Calls `done` once the current index state is durable, or with the error if the sync
+        fails.
         """
         self._tasks.spawn(_tell(self.sync(), done), "sync")
 
     def request_barrier(self, done: Callable[[OperatingError | None], None]) -> None:
-        """Calls `done` once, when the index shows everything that was acknowledged before the call,
-        or with why that can't be said.
-        """
+        """Runs a read barrier, then calls `done` with None or with the error."""
         self._tasks.spawn(_tell(self.read_barrier(), done), "read-barrier")
 
     async def flush(self) -> None:
-        """Makes the index durable, and removes the part of the log that neither it nor another
-        reader needs, beside `run`. The log comes first: rows must not outlive the entries they came
-        from.
+        """Makes the index durable and truncates the log prefix that is no longer needed.
+
+        Runs concurrently with `run`. The log is synced first, because rows must not outlive the
+        entries that produced them.
         """
         self._is_syncing_index = True
         try:
@@ -434,7 +439,8 @@ class Store:
                     raise
                 await run_blocking(self.flush_index)
         except StorageFullError:
-            self._durable_s = math.inf  # until there is room again: no writer shall wait for it
+            # Writers must not wait for a flush until space is available.
+            self._durable_s = math.inf
             raise
         finally:
             self._is_syncing_index = False
@@ -442,7 +448,7 @@ class Store:
                 self._pause.set_result(None)
 
     def flush_index(self) -> None:
-        """The part of `flush` that blocks."""
+        """The blocking part of `flush`."""
         durable, durable_s = self.applied_sequence_number, self._applying_s
         self._index.sync()
         self._durable_s = durable_s

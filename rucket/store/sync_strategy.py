@@ -1,18 +1,16 @@
-"""Sync strategies: when writes are synced, and the losses of a power cut where that is later than
-the answer. Pure: no clock, no files.
+"""Sync strategies, which define when writes are synced and how much a power failure can lose.
 
 ::
 
-    strategy    writes are synced                              a power cut may take, at most
-    always      before they are answered                       nothing
-    periodic    a period after the oldest that isn't           the writes of two periods
-    threshold   when enough has gathered, or nothing came      twice the thresholds, and one record
-                for a while
-    never       at no time of its own                          all since the last sync
+    strategy    writes are synced                           maximum loss in a power failure
+    always      before they are acknowledged                nothing
+    periodic    one period after the oldest unsynced write  the writes of two periods
+    threshold   at a threshold, or after an idle time       twice the thresholds, plus a record
+    never       only when explicitly requested              everything since the last sync
 
-Two periods, and twice the thresholds, because the next writes are taken while the ones before are
-being synced; where the device is so slow that the next ones are due as well, writers wait for it.
-All writes survive the death of a process under every strategy: the kernel has them.
+The bounds are doubled because new writes are accepted while earlier writes are being synced. If the
+device is so slow that the new writes also become due, writers wait. Under every strategy, all
+writes survive a process crash, because the kernel has them. This module uses no clock and no I/O.
 """
 
 from __future__ import annotations
@@ -24,7 +22,7 @@ from dataclasses import dataclass
 
 @enum.unique
 class SyncMode(enum.StrEnum):
-    """The strategies."""
+    """The available sync strategies."""
 
     ALWAYS = "always"
     PERIODIC = "periodic"
@@ -34,12 +32,12 @@ class SyncMode(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class SyncStrategy:
-    """A strategy and its figures, each of which is for one mode.
+    """A sync mode and its parameters.
 
     Attributes:
-        period_s: periodic: how long something stays unsynced.
-        threshold_bytes, threshold_operations: threshold: how much of it there may be.
-        idle_s: threshold: how long nothing has to come for less to be synced.
+        period_s: In periodic mode, how long a write may stay unsynced.
+        threshold_bytes, threshold_operations: In threshold mode, how much data may stay unsynced.
+        idle_s: In threshold mode, the idle time after which smaller amounts are synced.
     """
 
     mode: SyncMode = SyncMode.ALWAYS
@@ -50,11 +48,11 @@ class SyncStrategy:
 
     @property
     def is_always(self) -> bool:
-        """Whether answers wait for the sync."""
+        """Whether acknowledgements wait for the sync."""
         return self.mode is SyncMode.ALWAYS
 
     def loss_window(self) -> str:
-        """The possible losses of a power cut, for messages."""
+        """Describes the writes that a power failure can lose, for use in messages."""
         match self.mode:
             case SyncMode.ALWAYS:
                 return "nothing"
@@ -73,10 +71,10 @@ ALWAYS = SyncStrategy()
 
 
 class SyncSchedule:
-    """The schedule of syncs: the unsynced writes, and when they are due.
+    """Tracks unsynced writes and computes when the next sync is due.
 
     Attributes:
-        operation_count, size_bytes: of writes since the last sync began.
+        operation_count, size_bytes: Number and size of the writes since the last sync began.
     """
 
     def __init__(self, strategy: SyncStrategy) -> None:
@@ -87,12 +85,12 @@ class SyncSchedule:
 
     @property
     def unsynced_operation_count(self) -> int:
-        """How many writes a power cut could take now."""
+        """The number of writes that a power failure could lose at this moment."""
         return self.operation_count + self._syncing_operation_count
 
     @property
     def unsynced_size_bytes(self) -> int:
-        """How many bytes these are."""
+        """The total size of the writes that a power failure could lose at this moment."""
         return self.size_bytes + self._syncing_size_bytes
 
     def wrote(self, operation_count: int, size_bytes: int, now_s: float) -> None:
@@ -104,19 +102,17 @@ class SyncSchedule:
         self.size_bytes += size_bytes
 
     def began(self) -> None:
-        """A sync of all that was written begins."""
+        """Records the start of a sync that covers all writes so far."""
         self._syncing_operation_count += self.operation_count
         self._syncing_size_bytes += self.size_bytes
         self.operation_count = self.size_bytes = 0
 
     def ended(self) -> None:
-        """The sync has succeeded."""
+        """Records that the sync has succeeded."""
         self._syncing_operation_count = self._syncing_size_bytes = 0
 
     def due_in_s(self, now_s: float) -> float:
-        """How long the writes since the last sync began can wait; 0 if they are due, infinity if
-        they never will be.
-        """
+        """Returns the time until the next sync is due: 0 if it is due now, or infinity if never."""
         if not self.operation_count:
             return math.inf
         strategy = self._strategy
@@ -131,13 +127,13 @@ class SyncSchedule:
                 return math.inf
 
     def operations_left(self) -> float:
-        """How many more may be written before a sync is due."""
+        """Returns how many more operations may be written before a sync is due."""
         if self._strategy.mode is not SyncMode.THRESHOLD:
             return math.inf
         return self._strategy.threshold_operations - self.operation_count
 
     def bytes_left(self) -> float:
-        """How many more bytes may be written before a sync is due."""
+        """Returns how many more bytes may be written before a sync is due."""
         if self._strategy.mode is not SyncMode.THRESHOLD:
             return math.inf
         return self._strategy.threshold_bytes - self.size_bytes

@@ -1,4 +1,4 @@
-"""Batches of changes from the log, sent together: the versions of a key in their order."""
+"""Replicates batches of logged changes, preserving the order of the versions of each key."""
 
 from __future__ import annotations
 
@@ -32,13 +32,13 @@ _logger = logging.getLogger(__name__)
 
 
 async def send_logged(sender: Sender, change: LoggedChange) -> list[StreamNote] | None:
-    """Applies the rules to one command of the log.
+    """Applies the replication rules to a logged change.
 
     Returns:
-        The notes on it; None if no rule for the target is about it.
+        The stream notes to record, or None if no rule for this target matches the change.
 
     Raises:
-        TargetAwayError: the target can't take it now.
+        TargetAwayError: The target is currently unavailable.
     """
     with sender.gateway.index.snapshot() as snapshot:
         source = sender.find_source(snapshot, change)
@@ -74,16 +74,17 @@ async def send_logged(sender: Sender, change: LoggedChange) -> list[StreamNote] 
 
 
 class Batch:
-    """Changes that are noted together once all are sent. Sent ones aren't sent again while the
-    target is away.
+    """A batch of changes whose progress is recorded once all have been sent.
+
+    Changes that were already sent are not resent when the batch is retried after a target outage.
 
     Args:
-        may_have_arrived: whether another node may have sent some of them, and failed before noting
-            it.
+        may_have_arrived: Whether another node may have sent some changes and failed before
+            recording its progress.
 
     Attributes:
-        notes: on the changes, by key.
-        is_relevant: whether a rule was about one of them.
+        notes: The stream notes for the changes, by note key.
+        is_relevant: Whether any change matched a rule.
     """
 
     def __init__(
@@ -102,7 +103,7 @@ class Batch:
         """Sends the remaining changes.
 
         Raises:
-            TargetAwayError: not all could be sent now.
+            TargetAwayError: Some changes could not be sent.
         """
         await run_all(
             self._sender, [self._of_key(name, changes) for name, changes in self._left.items()]
@@ -127,7 +128,9 @@ class Batch:
         return send
 
     async def _leave_out_arrived(self, name: KeyName, changes: deque[LoggedChange]) -> None:
-        """Leaves out changes up to the newest version at the target: they were sent in order."""
+        """Skips the changes up to the target's newest version, because changes are sent in
+        order.
+        """
         sender, made = self._sender, {}
         with sender.gateway.index.snapshot() as snapshot:
             for change in changes:
@@ -150,7 +153,7 @@ class Batch:
         count = versions.index(newest) + 1
         sent = Counter(each.metadata.etag for each in versions[:count])
         if sent - Counter(each.etag for each in there):
-            return  # one of them was refused
+            return  # The target rejected one of the versions.
         last = list(made)[count - 1]
         left = [each for each in changes if each.changed or each.sequence_number > last]
         self.is_relevant = True
@@ -160,7 +163,7 @@ class Batch:
     async def _notes_of(self, change: LoggedChange) -> list[StreamNote] | None:
         try:
             return await send_logged(self._sender, change)
-        except CorruptionError as error:  # others wait behind it
+        except CorruptionError as error:  # This change must not block later changes.
             self._sender.observer.failed()
             _logger.error("%s/%s isn't replicated: %s", change.bucket, change.key, error)  # noqa: TRY400
             return []
@@ -172,7 +175,9 @@ class Batch:
             return self._given_up(change, str(error))
 
     def _given_up(self, change: LoggedChange, reason: str) -> list[StreamNote]:
-        """Notes that a version makes its target fail again and again: others wait behind it."""
+        """Records a failure for a version on which the target fails repeatedly, to unblock later
+        changes.
+        """
         with self._sender.gateway.index.snapshot() as snapshot:
             bucket = find_bucket(snapshot, change.bucket)
             found = find_version(snapshot, change.bucket_id, change.key, change.version)

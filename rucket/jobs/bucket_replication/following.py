@@ -1,14 +1,13 @@
-"""Following the log for one target: its changes are sent, in order, at least once.
+"""Follows the log for a replication target and sends its changes in order, at least once.
 
-::
+The follower reads the applied records after its position and sends the changes that match a rule.
+It advances the position once every change is sent or recorded as rejected. Between batches, it runs
+comparisons for changes that are missing from the log (`rucket.jobs.bucket_replication.looking`).
 
-    position ──> log, up to what the index shows ──> changes that rules are about
-             ──> target ──all sent, or noted as refused──> position
-    in between: looks for changes missing in the log (`rucket.jobs.bucket_replication.looking`)
-
-Each target has a stream of its own, so that one that is away holds up no other one. There is a
-stream while a bucket has rules for the target: the first rule begins it, and the log is kept from
-there on. Where the log no longer reaches back, all versions are looked at again.
+Each target has its own stream, so an unavailable target does not delay other targets. A stream
+exists while any bucket has rules for the target. The first rule starts the stream, and the log is
+retained from that point. If the log has been truncated past the position, all versions are compared
+again.
 """
 
 from __future__ import annotations
@@ -62,7 +61,9 @@ if TYPE_CHECKING:
     from rucket.service.gateway import Gateway
 
 BATCH_CHANGES_MAX: Final = 64
-"""The number of changes that are sent again, at most, where a crash came before they were noted."""
+"""Maximum number of changes that are resent after a crash that occurs before progress is
+recorded.
+"""
 
 _READ_SIZE_BYTES_MAX: Final = 256 * 1024
 _SAVE_INTERVAL_S: Final = 10.0
@@ -80,7 +81,7 @@ _logger = logging.getLogger(__name__)
 
 
 def replication_job(part: str, work: Callable[[], Awaitable[int]], observer: TargetMetrics) -> Job:
-    """Replicates to a target: `work` is `Follower.step`, or `LargeObjects.step`."""
+    """Returns a replication job that runs `work`, either `Follower.step` or `LargeObjects.step`."""
 
     async def replicate() -> int:
         try:
@@ -88,7 +89,7 @@ def replication_job(part: str, work: Callable[[], Awaitable[int]], observer: Tar
         except TargetAwayError:
             observer.is_away()
             raise
-        except S3Error as error:  # of a bucket here
+        except S3Error as error:  # The error comes from a local bucket.
             raise OperatingError(str(error)) from error
 
     return Job(
@@ -102,14 +103,14 @@ def replication_job(part: str, work: Callable[[], Awaitable[int]], observer: Tar
 
 
 class Follower:
-    """Replicates to one target.
+    """Replicates logged changes to a single target.
 
     Args:
-        log: for this use alone.
-        tasks: where the log is read, which blocks.
+        log: A dedicated log reader.
+        tasks: Runs the blocking log reads.
 
     Attributes:
-        name, told_lag_at_s: see `WatchedStream`.
+        name, told_lag_at_s: See `WatchedStream`.
     """
 
     def __init__(self, sender: Sender, log: LogOfNode, tasks: Tasks) -> None:
@@ -125,19 +126,19 @@ class Follower:
         self._batch: Batch | None = None
         self._batch_end = _BEFORE_ALL
         self._next_hlc = 0
-        self._follows_another = True  # it may have sent some changes without noting it
-        self._replicated: set[int] = set()  # the buckets that had rules
+        self._follows_another = True  # The previous leader may have sent unrecorded changes.
+        self._replicated: set[int] = set()  # The buckets known to have rules.
         self._without: list[ChangedRules] = []
         self._has_news = False
         self._saved_at_s = 0.0
         self._surveyed_at_s: float | None = None
 
     async def step(self) -> int:
-        """Does a bounded piece of work; returns 0 where there is nothing to do.
+        """Performs a bounded amount of work. Returns 0 if there is nothing to do.
 
         Raises:
-            TargetAwayError: the target doesn't answer; the next step goes on where this one was.
-            OperatingError: the log or the index can't be read, or nothing be committed.
+            TargetAwayError: The target is unreachable. The next step resumes at the same point.
+            OperatingError: The log or the index cannot be read, or a commit failed.
         """
         with self._gateway.index.snapshot() as snapshot:
             position = stream_position(snapshot, self.name)
@@ -146,7 +147,7 @@ class Follower:
         if position is None:
             self._noted = None
             return await self._begin(applied)
-        if position != self._noted:  # another node has led meanwhile, or this one begins
+        if position != self._noted:  # This is the first step, or another node has been the leader.
             self._noted = self._done = position
             self._entries.clear()
             self._batch, self._has_news = None, False
@@ -175,7 +176,7 @@ class Follower:
         return {(bucket_id, look.after) for _, bucket_id, look in notes}
 
     async def _begin(self, applied: StreamPosition) -> int:
-        """Begins a stream that should be there, but isn't."""
+        """Starts the stream if buckets have rules for the target but no stream exists."""
         now_s = self._gateway.clock.monotonic_s()
         if self._surveyed_at_s is not None and (
             now_s - self._surveyed_at_s < _SURVEY_INTERVAL_S or applied == self._done
@@ -189,7 +190,7 @@ class Follower:
         return 1
 
     async def _follow(self, applied: StreamPosition) -> None:
-        """Sends the next few changes, and notes that."""
+        """Sends the next batch of changes and records the progress."""
         if self._batch is None:
             try:
                 await self._next_batch(applied)
@@ -218,14 +219,14 @@ class Follower:
         self._done, self._batch = end, None
 
     def _is_note_due(self) -> bool:
-        """Whether it is time to say that the log isn't needed any more, if nothing else was."""
+        """Returns whether to record the position anyway, so that the log can be truncated."""
         return self._gateway.clock.monotonic_s() - self._saved_at_s > _SAVE_INTERVAL_S
 
     async def _next_batch(self, applied: StreamPosition) -> None:
-        """Gathers the next changes, and the buckets that have no rules any more."""
+        """Collects the next changes, and the buckets whose rules have been removed."""
         if not self._entries:
             done = self._done.sequence_number
-            if applied.sequence_number < done:  # the log has lost its end, and goes on from there
+            if applied.sequence_number < done:  # The log has lost its tail and reuses the numbers.
                 raise LogPositionLostError(done, applied.sequence_number + 1)
             self._entries.extend(
                 await self._tasks.run_blocking(
@@ -247,7 +248,7 @@ class Follower:
         self._batch = Batch(self._sender, changes, may_have_arrived=self._follows_another)
 
     def _see_rules(self, changed: ChangedRules) -> None:
-        """Takes note of whether a bucket has rules now."""
+        """Updates the set of buckets that have rules."""
         with self._gateway.index.snapshot() as snapshot:
             bucket = find_bucket(snapshot, changed.bucket)
         if bucket is not None and rules_of(bucket) is not None:
@@ -260,7 +261,7 @@ class Follower:
     async def _look_again(
         self, buckets: Sequence[BucketInfo], applied: StreamPosition, *, refreshes: bool
     ) -> None:
-        """Goes on from the present state of the index; earlier versions are looked for."""
+        """Skips to the current log position and schedules comparisons for all earlier versions."""
         since_hlc = self._done.hlc
         notes = [
             new_look(
@@ -284,7 +285,7 @@ class Follower:
         self._batch = None
 
     async def _survey(self) -> list[BucketInfo]:
-        """The buckets that have rules for the target."""
+        """Returns the buckets that have rules for the target."""
         self._surveyed_at_s = self._gateway.clock.monotonic_s()
         found = [
             bucket
@@ -295,7 +296,7 @@ class Follower:
         return found
 
     async def _forget(self, changed: ChangedRules) -> None:
-        """Removes the notes of a bucket, unless it has got rules again."""
+        """Removes the stream notes of a bucket, unless the bucket has rules again."""
         number = changed.bucket_id
         assert number is not None, "it had rules"
         for prefix in (failures_prefix(number), looks_prefix(number), aside_prefix(number)):
@@ -309,8 +310,9 @@ class Follower:
                 await self._note(None, [StreamNote(key, None) for key, _ in notes])
 
     async def _end(self) -> None:
-        """Has the log no longer be kept for this target. The next step looks once more for rules,
-        which may have come meanwhile.
+        """Ends the stream, so that the log is no longer retained for this target.
+
+        The next step checks again for rules, which may have been added in the meantime.
         """
         command = EndStream(new_commit_id(self._gateway), self.name)
         committed(await self._gateway.commits.commit(command))
@@ -319,7 +321,7 @@ class Follower:
         self.tell_lag(0, 0)
 
     async def _note(self, position: StreamPosition | None, notes: Sequence[StreamNote]) -> None:
-        """Writes the notes, and the position with the last of them."""
+        """Commits the notes in batches. The position is committed with the last batch."""
         slices = [notes[at : at + _NOTES_AT_ONCE] for at in range(0, len(notes), _NOTES_AT_ONCE)]
         for number, some in enumerate(slices or [[]], 1):
             is_last = number == max(1, len(slices))
@@ -329,10 +331,10 @@ class Follower:
             self._has_news = False
             self._saved_at_s = self._gateway.clock.monotonic_s()
 
-    # --- how far the target is behind
+    # --- Replication lag
 
     def _tell_own_lag(self, applied: StreamPosition, noted_hlc: int) -> None:
-        """The last versions may still be on their way."""
+        """Reports the lag, including the batch that is still in flight."""
         found = [noted_hlc] if noted_hlc else []
         if self._batch is not None:
             found.append(self._next_hlc)
@@ -353,7 +355,7 @@ class Follower:
         )
 
     def noted_since_hlc(self, snapshot: Snapshot, position: StreamPosition | None) -> int:
-        """See `WatchedStream.noted_since_hlc`: of keys that are sent aside, and of comparisons."""
+        """See `WatchedStream.noted_since_hlc`. Covers deferred keys and pending comparisons."""
         if position is None:
             return 0
         asides = asides_of(snapshot, self._sender.name, aside_prefix(), _NOTES_DATED_MAX)
@@ -367,13 +369,14 @@ class Follower:
 
 
 async def buckets_with_rules(gateway: Gateway) -> list[BucketInfo]:
-    """The buckets that have rules for any target."""
+    """Returns the buckets that have replication rules for any target."""
     return [each async for each in every_bucket(gateway) if rules_of(each) is not None]
 
 
 def unknown_targets_job(gateway: Gateway) -> Job:
-    """Warns of targets that rules name and the settings don't have (any more), and has the log no
-    longer be kept for them.
+    """Returns a job that warns about targets that appear in rules but not in the settings.
+
+    The job also ends the streams of such targets, so that the log is not retained for them.
     """
 
     async def warn() -> int:
@@ -397,11 +400,12 @@ def unknown_targets_job(gateway: Gateway) -> Job:
 
 
 async def end_unknown_streams(gateway: Gateway) -> list[tuple[str, str]]:
-    """Has the log no longer be kept for such targets. Should one come back, all versions are
-    compared.
+    """Ends the streams of targets that are not configured.
+
+    If such a target is configured again, all versions are compared.
 
     Returns:
-        The buckets that have rules for one, and its name.
+        Pairs of a bucket name and an unconfigured target that the bucket's rules refer to.
     """
     known = {"", *gateway.settings.replication_targets}
     with gateway.index.snapshot() as snapshot:

@@ -1,7 +1,7 @@
-"""Sending large objects beside the others, which would have to wait for hours otherwise.
+"""Replicates large objects separately, so that they do not delay other objects for hours.
 
-The follower notes the keys, and goes on. Here they are compared with the target, one after the
-other, and missing versions are sent.
+The follower records the keys as deferred and continues. This module compares each deferred key with
+the target and sends the missing versions.
 """
 
 from __future__ import annotations
@@ -24,18 +24,18 @@ _NOTES_MAX: Final = 1000
 
 
 class LargeObjects:
-    """Sends the keys that are set aside. Several can call `step` at the same time."""
+    """Sends the deferred keys. Multiple tasks may call `step` concurrently."""
 
     def __init__(self, sender: Sender) -> None:
         self._sender = sender
         self._under_way: set[KeyName] = set()
 
     async def step(self) -> int:
-        """Sends the missing versions of one key; returns 0 if no key is left.
+        """Sends the missing versions of a single key. Returns 0 if no key is left.
 
         Raises:
-            TargetAwayError: the target doesn't answer.
-            OperatingError: it can't be noted.
+            TargetAwayError: The target is unreachable.
+            OperatingError: The progress cannot be recorded.
         """
         sender = self._sender
         with sender.gateway.index.snapshot() as snapshot:

@@ -1,6 +1,7 @@
-"""Replicas in other buckets of the same server: they share the bytes of their originals.
+"""Replication to other buckets on the same server. Replicas share the blobs of their originals.
 
-They are made in the name of the source bucket's owner, who needs permission in the other bucket.
+Replicas are created on behalf of the source bucket's owner, who needs permission on the destination
+bucket.
 """
 
 from __future__ import annotations
@@ -84,13 +85,15 @@ class LocalTarget:
             raise ConditionalRequestConflict
 
     async def _put(self, source: SourceVersion, place: Place, rule: ReplicationRule) -> bool:
-        """Whether the replica is there now; otherwise the source has changed meanwhile."""
+        """Creates the replica. Returns False if the source changed concurrently and a retry is
+        needed.
+        """
         gateway, key = self._gateway, source.key
         with gateway.index.snapshot() as snapshot:
             bucket_id, name = source.bucket.bucket_id, name_of(source.metadata)
             found = find_version(snapshot, bucket_id, key, name)
             if found is None:
-                return True  # it has been removed for good, and its bytes with it
+                return True  # The version and its data have been permanently deleted.
             there = _bucket_there(gateway, snapshot, source, place, "s3:ReplicateObject")
             newest = find_version(snapshot, there.bucket_id, key, None)
         origin = _origin(source)
@@ -213,13 +216,13 @@ class LocalTarget:
 
 
 def _origin(source: SourceVersion) -> ReplicationStatus:
-    """The metadata of a version's replica."""
+    """Returns the replication status that identifies a replica of this version."""
     return ReplicationStatus(REPLICA, (source.bucket.name,), source.metadata.hlc)
 
 
 @contextmanager
 def _told() -> Iterator[None]:
-    """Raises errors as those of a target (`ReplicaTarget`)."""
+    """Translates errors into the errors that `ReplicaTarget` specifies."""
     try:
         yield
     except S3Error as error:
@@ -235,7 +238,7 @@ def _told() -> Iterator[None]:
 def _bucket_there(
     gateway: Gateway, snapshot: Snapshot, source: SourceVersion, place: Place, action: str
 ) -> BucketInfo:
-    """The other bucket, in which the owner of this one may do `action`."""
+    """Returns the destination bucket, after authorizing the source bucket's owner for `action`."""
     owner_id = source.bucket.owner_id
     account_id = account_id_of(gateway.settings, snapshot, owner_id)
     access = Access(
@@ -254,7 +257,7 @@ def _acl_there(there: BucketInfo, metadata: ObjectMetadata) -> RequestedAcl:
 
 
 def _belong_together(source: SourceVersion, there: BucketInfo, version: ObjectMetadata) -> bool:
-    """Whether one of two versions is the replica of the other."""
+    """Returns whether either version is a replica of the other."""
     original, replica = (source.bucket.name, source.metadata), (there.name, version)
     if source.metadata.replication_status.state == REPLICA:
         original, replica = replica, original
@@ -263,7 +266,9 @@ def _belong_together(source: SourceVersion, there: BucketInfo, version: ObjectMe
 
 
 def _may_loosen_locks(gateway: Gateway, source: SourceVersion, there: BucketInfo) -> bool:
-    """Whether the source bucket's owner gets past locks in governance mode in the other one."""
+    """Returns whether the source bucket's owner may bypass governance retention at the
+    destination.
+    """
     owner_id = source.bucket.owner_id
     with gateway.index.snapshot() as snapshot:
         account_id = account_id_of(gateway.settings, snapshot, owner_id)
@@ -273,7 +278,7 @@ def _may_loosen_locks(gateway: Gateway, source: SourceVersion, there: BucketInfo
 
 
 def _changes(source: SourceVersion, there: BucketInfo, replica: ObjectMetadata) -> ObjectChanges:
-    """The necessary changes of a replica."""
+    """Returns the changes that bring a replica up to date."""
     metadata = source.metadata
     changed = source.changed or IN_PLACE
     acl = None

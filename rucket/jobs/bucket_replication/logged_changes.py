@@ -1,7 +1,8 @@
-"""The changes of a command of the log, for replicas. Pure.
+"""Extracts the changes that matter for bucket replication from log entries. No I/O.
 
-Whether it did anything, and which rules are about it, the index knows: a version that isn't there
-was never made, or has been removed for good, which is never replicated.
+The index determines whether a command had any effect and which rules apply. A version that is
+absent from the index was either never created or permanently deleted. Permanent deletes are never
+replicated.
 """
 
 from __future__ import annotations
@@ -29,12 +30,12 @@ if TYPE_CHECKING:
 
 
 class LoggedChange(NamedTuple):
-    """A version that was made, or changed in place.
+    """A version that was created or modified in place.
 
     Attributes:
-        sequence_number, hlc: the place of its command in the log, and its stamp.
-        version: None for the newest.
-        changed: the attributes changed in place (`IN_PLACE`); empty for a new version.
+        sequence_number, hlc: The log position and HLC timestamp of the command.
+        version: The affected version, or None for the newest version.
+        changed: The attributes modified in place (`IN_PLACE`). Empty for a new version.
     """
 
     sequence_number: int
@@ -47,10 +48,10 @@ class LoggedChange(NamedTuple):
 
 
 class ChangedRules(NamedTuple):
-    """A bucket that may have got rules, or lost them.
+    """A bucket whose replication rules may have been added or removed.
 
     Attributes:
-        bucket_id: None where another region has changed it.
+        bucket_id: The bucket ID, or None if the change came from another region.
     """
 
     bucket: str
@@ -58,15 +59,15 @@ class ChangedRules(NamedTuple):
 
 
 class Noted(NamedTuple):
-    """A command that only notes a position in the log."""
+    """A command that only records a stream position."""
 
 
 def logged_change(entry: LogEntry) -> LoggedChange | ChangedRules | Noted | None:
-    """The change of an entry; None for none.
+    """Returns the change that an entry describes, or None if the entry is irrelevant.
 
     Raises:
-        UnknownFormatError: a newer Rucket wrote the command.
-        MalformedCommandError: it isn't one.
+        UnknownFormatError: The command was written by a newer version of Rucket.
+        MalformedCommandError: The entry is not a valid command.
     """
     command = decode_command(entry.payload)
     if is_about_streams(command):

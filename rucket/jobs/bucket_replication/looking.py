@@ -1,10 +1,12 @@
-"""Looks: versions that the log doesn't have (any more) are found by comparing a bucket key by key.
+"""Compares a bucket with its target key by key, to find versions that the log does not cover.
 
-That is needed for objects older than their rule, after a target was away for longer than the log
-reaches back, and for refused versions that are to be offered again. A version is known by its
-entity tag: one that the target has isn't sent. Where a key gets a new version meanwhile, its
-missing ones go first. Where an older one is sent late nevertheless, since it was refused before,
-the newest one follows once more, so that it is the newest there, too.
+A comparison is needed for objects that are older than their rule, after a target outage that
+outlasts the log, and to retry rejected versions. Versions are matched by ETag, and versions that
+the target already has are not sent.
+
+If a key gets a new version during a comparison, its missing versions are sent first. An older
+version may still be sent late because it was rejected earlier. The newest version is then sent
+again, so that it remains the newest at the target.
 """
 
 from __future__ import annotations
@@ -51,20 +53,21 @@ _VERSIONS_AT_ONCE = 100
 _FAILURES_AT_ONCE = 100
 _FAILURES_OF_KEY_MAX = 10_000
 _FAILURES_TOGETHER_MAX = 50
-"""With more of them, a key's next version doesn't wait until they have been offered again."""
+"""If a key has more failures than this, its next version is sent without retrying them first."""
 
 
 async def look_on(sender: Sender, until_hlc: int) -> list[StreamNote]:
-    """Goes on with the first look that is asked for: compares some keys.
+    """Compares the next batch of keys for the first pending comparison.
 
     Args:
-        until_hlc: versions after this one are still to come by the log.
+        until_hlc: Later versions are skipped, because the log follower will send them.
 
     Returns:
-        The notes on it; none where no look is pending.
+        The stream notes to record. Empty if no comparison is pending.
 
     Raises:
-        TargetAwayError: the target doesn't answer; the next look finds the versions sent so far.
+        TargetAwayError: The target is unreachable. The next attempt detects the versions already
+            sent.
     """
     with sender.gateway.index.snapshot() as snapshot:
         looks = looks_of(snapshot, sender.name)
@@ -100,7 +103,7 @@ async def look_on(sender: Sender, until_hlc: int) -> list[StreamNote]:
 async def _next_keys(
     sender: Sender, bucket: BucketInfo, look: Look
 ) -> tuple[list[str], str | None]:
-    """The next keys, and where to go on after them; None at the end."""
+    """Returns the next keys and the key after which to resume, which is None at the end."""
     if look.is_of_failures:
         return _keys_with_failures(sender, bucket, look)
     query = VersionQuery(bucket.bucket_id, key_marker=look.after, limit=_VERSIONS_AT_ONCE)
@@ -123,13 +126,13 @@ def _keys_with_failures(
 
 
 class Missing(NamedTuple):
-    """The versions of a key that may be missing at the target.
+    """Describes which versions of a key may be missing at the target.
 
     Attributes:
-        sent_until_hlc: see `Look`. Refused versions may be older.
-        refreshes: whether changes in place may be missing, too.
-        changed: these changes, by the stamp of their version.
-        is_followed: whether a newer version is sent right afterwards.
+        sent_until_hlc: See `Look`. Rejected versions may be older.
+        refreshes: Whether in-place changes may also be missing.
+        changed: The attributes changed in place, keyed by the HLC timestamp of the version.
+        is_followed: Whether a newer version will be sent immediately afterwards.
     """
 
     sent_until_hlc: int = 0
@@ -139,8 +142,10 @@ class Missing(NamedTuple):
 
 
 def missing_before(sender: Sender, bucket_id: int, key: str) -> Missing | None:
-    """The versions that may be missing of a key whose next one comes by the log; None for none.
-    They have to be sent first: a version that comes late would be the newest there.
+    """Returns which earlier versions may be missing for a key that has a new version in the log.
+
+    The result is None if no version is missing. Missing versions must be sent first, because a
+    version that arrives late becomes the newest at the target.
     """
     with sender.gateway.index.snapshot() as snapshot:
         looks = [
@@ -158,7 +163,7 @@ def missing_before(sender: Sender, bucket_id: int, key: str) -> Missing | None:
 
 
 class Comparison:
-    """The versions of a key, here and at the target."""
+    """Compares the local versions of a key with the versions at the target."""
 
     def __init__(
         self, sender: Sender, bucket: BucketInfo, key: str, rules: BucketRules, missing: Missing
@@ -172,7 +177,7 @@ class Comparison:
         self._refused: set[tuple[VersionName, str]] = set()
 
     async def run(self, until_hlc: int) -> list[StreamNote]:
-        """Sends the missing versions, oldest first, and forgets earlier notes of the key."""
+        """Sends the missing versions, oldest first, and clears the key's earlier failure notes."""
         sender, key = self._sender, self._key
         prefix = key_prefix(self._bucket.bucket_id, key)
         with sender.gateway.index.snapshot() as snapshot:
@@ -234,7 +239,9 @@ class Comparison:
         return notes
 
     def _is_awaited(self, metadata: ObjectMetadata, place: Place) -> bool:
-        """Whether a missing version should be there: one that was there before has been removed."""
+        """Returns whether to send a missing version. A version deleted at the target is not
+        resent.
+        """
         return (
             metadata.hlc > self._missing.sent_until_hlc
             or (name_of(metadata), place.bucket) in self._refused
@@ -243,7 +250,9 @@ class Comparison:
     async def _send(
         self, metadata: ObjectMetadata, place: Place, rule: ReplicationRule
     ) -> list[StreamNote]:
-        """One that makes its target fail is noted: the look goes on."""
+        """Sends a version. If the target fails on it, records the failure so the comparison
+        continues.
+        """
         try:
             return await self._sender.send(self._bucket, self._key, metadata, {place: rule})
         except TargetFailedError as error:
@@ -254,6 +263,6 @@ class Comparison:
 def _is_covered(
     there: Sequence[ReplicaThere], versions: Sequence[tuple[ObjectMetadata, ReplicationRule]]
 ) -> bool:
-    """Whether an older version is the newest there, as after an interruption."""
+    """Returns whether an older version is the newest at the target, as after an interruption."""
     older = {metadata.etag for metadata, _ in versions[:-1] if not metadata.is_delete_marker}
     return bool(there) and there[0].etag in older - {versions[-1][0].etag}

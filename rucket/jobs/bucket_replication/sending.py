@@ -1,4 +1,4 @@
-"""Sending versions to a target, several at a time, but those of one key in order."""
+"""Sends versions to a target concurrently, while keeping the versions of each key in order."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from rucket.service.gateway import Gateway
 
 KeyName = tuple[int, str]
-"""The number of a bucket, and a key in it."""
+"""A bucket ID and an object key."""
 
 _FAILURES_MAX = 8
 
@@ -50,12 +50,14 @@ _logger = logging.getLogger(__name__)
 
 
 class Lanes:
-    """The keys that are being sent: a large object goes aside, so that others needn't wait for it,
-    and the versions of a key are never sent by two at once.
+    """Tracks which keys are sent in log order and which are deferred.
+
+    Large objects are deferred so that they do not delay other objects. The versions of a key are
+    never sent by two tasks at once.
 
     Attributes:
-        aside: the keys that are sent aside, or are to be.
-        following: the keys that are being sent in the order of the log.
+        aside: The deferred keys, whether queued or in progress.
+        following: The keys that are currently being sent in log order.
     """
 
     def __init__(self, large_size_bytes_min: float) -> None:
@@ -64,14 +66,16 @@ class Lanes:
         self.following: set[KeyName] = set()
 
     def takes_aside(self, name: KeyName, size_bytes: int) -> bool:
-        """Whether a version goes aside; then later versions of its key do as well."""
+        """Returns whether a version is deferred. Later versions of a deferred key are deferred
+        too.
+        """
         if size_bytes >= self.large_size_bytes_min:
             self.aside.add(name)
         return name in self.aside
 
 
 class FoundSource(NamedTuple):
-    """A version, and where rules have it, or its changes, go."""
+    """A source version and the destinations to which the rules send the version or its changes."""
 
     bucket: BucketInfo
     metadata: ObjectMetadata
@@ -80,12 +84,12 @@ class FoundSource(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Sender:
-    """Sends the versions that rules choose to one target.
+    """Sends the versions selected by replication rules to a single target.
 
     Attributes:
-        name: of the target, as the configuration has it.
-        at_once_max: how many objects are sent at a time.
-        lanes: the keys that go aside.
+        name: The name of the target in the configuration.
+        at_once_max: Maximum number of objects that are sent concurrently.
+        lanes: Tracks the deferred keys.
     """
 
     gateway: Gateway
@@ -96,7 +100,7 @@ class Sender:
     lanes: Lanes = field(default_factory=lambda: Lanes(math.inf))
 
     def find_source(self, snapshot: Snapshot, change: LoggedChange) -> FoundSource | None:
-        """The version that one command of the log is about, if it is for this target."""
+        """Returns the version that a logged change affects, if a rule sends it to this target."""
         bucket = find_bucket(snapshot, change.bucket)
         if bucket is None or bucket.bucket_id != change.bucket_id:
             return None
@@ -119,7 +123,7 @@ class Sender:
         metadata: ObjectMetadata,
         places: Mapping[Place, ReplicationRule],
     ) -> list[StreamNote]:
-        """Sends a version, or a delete marker, to its places at the target."""
+        """Sends a version or delete marker to its destination buckets at the target."""
         notes: list[StreamNote] = []
         source = SourceVersion(bucket, key, metadata)
         for place, rule in places.items():
@@ -145,7 +149,9 @@ class Sender:
         places: Mapping[Place, ReplicationRule],
         changed: tuple[str, ...] = (),
     ) -> list[StreamNote]:
-        """Brings changes of a version to its replicas; see `SourceVersion` for `changed`."""
+        """Applies a version's in-place changes to its replicas. See `SourceVersion` for
+        `changed`.
+        """
         notes: list[StreamNote] = []
         wanted = [place for place in places if place.target == self.name]
         if not wanted or metadata.is_delete_marker:
@@ -164,13 +170,13 @@ class Sender:
         return notes
 
     async def note(self, position: StreamPosition | None, notes: Sequence[StreamNote]) -> None:
-        """Writes notes on what was sent, and up to where the log is done with."""
+        """Commits stream notes and, optionally, the log position that has been processed."""
         gateway, stream = self.gateway, stream_name(self.name)
         command = NoteStream(new_commit_id(gateway), stream, position, tuple(notes))
         committed(await gateway.commits.commit(command))
 
     def failure(self, source: SourceVersion, place: Place, reason: str) -> StreamNote:
-        """The note of a version that a target doesn't take."""
+        """Returns the failure note for a version that the target has rejected."""
         self.observer.failed()
         name = FailureName(
             source.bucket.bucket_id, source.key, name_of(source.metadata), place.bucket
@@ -185,7 +191,7 @@ class Sender:
 
 
 async def key_versions(gateway: Gateway, bucket_id: int, key: str) -> list[ObjectMetadata]:
-    """The versions and delete markers of a key, newest first."""
+    """Returns the versions and delete markers of a key, newest first."""
     found: list[ObjectMetadata] = []
     query = VersionQuery(bucket_id, prefix=key)
     while True:
@@ -199,11 +205,12 @@ async def key_versions(gateway: Gateway, bucket_id: int, key: str) -> list[Objec
 
 
 def _check_readable(source: SourceVersion) -> None:
-    """Returns if the bucket's owner may read an object that another user owns: its replica would
-    show it to them.
+    """Checks that the bucket owner may read an object that another user owns.
+
+    Otherwise, the replica would expose the object to the bucket owner.
 
     Raises:
-        ReplicaRefusedError: it isn't.
+        ReplicaRefusedError: The bucket owner may not read the object.
     """
     bucket, metadata = source.bucket, source.metadata
     if metadata.owner_id == bucket.owner_id or metadata.is_delete_marker:
@@ -215,10 +222,10 @@ def _check_readable(source: SourceVersion) -> None:
 
 
 async def run_all(sender: Sender, works: Iterable[Callable[[], Awaitable[None]]]) -> None:
-    """Does some of `works` at a time. Once the target is away, no other one is begun.
+    """Runs `works` with bounded concurrency, and starts no more once the target is unavailable.
 
     Raises:
-        TargetAwayError: the target was away for one of them; others are done.
+        TargetAwayError: The target was unavailable for some work. All running work has finished.
     """
     waiting = deque(works)
     errors: list[TargetAwayError] = []

@@ -1,9 +1,10 @@
-"""Abandoned blobs: the log decides that a blob will never be committed.
+"""Abandoned blobs, which the log has barred from ever being committed.
 
 A blob is written before the command that references it, so an unreferenced blob may belong to a
-request that is only slow. No clock can tell the two apart. Before a node deletes orphans, it
-therefore commits `AbandonBlobs`. A command that introduces one of these blobs either comes earlier
-in the log, in which case the node sees the reference, or comes later and is rejected.
+request that is merely slow. No clock can distinguish a slow request from a dead request. A node
+therefore commits `AbandonBlobs` before it deletes orphans. A command that introduces such a blob
+either comes earlier in the log, so that the node sees the reference, or comes later and is
+rejected.
 
 Such a command carries `blobs_begun_hlc`, the log's timestamp before its blobs existed. Only lists
 with a later timestamp can contain its blobs, so the usual commit reads a single row. Lists expire
@@ -65,12 +66,16 @@ def abandon_blobs(command: AbandonBlobs, hlc: int, transaction: Transaction) -> 
 
 
 def abandoned_at(snapshot: Snapshot, hlc: int) -> set[bytes]:
-    """The blobs of the `AbandonBlobs` command with this timestamp, if the snapshot includes it."""
+    """Returns the blobs of the `AbandonBlobs` command with this timestamp, if it has been
+    applied.
+    """
     return _ids_in(snapshot.get(Table.META, _list_key(hlc)) or b"")
 
 
 def late_commit_refusal(command: Command, snapshot: Snapshot) -> Rejected | None:
-    """`TOO_LATE` if a node may have deleted one of the command's new blobs, otherwise None."""
+    """Returns `TOO_LATE` if a node may have deleted any of the command's new blobs, otherwise
+    None.
+    """
     if not isinstance(command, WITH_NEW_BLOBS) or not command.blobs_begun_hlc:
         return None
     newest_hlc, expired_hlc = _summary(snapshot)

@@ -1,16 +1,17 @@
-"""Merging of buckets from other regions. Pure.
+"""Merges buckets from other regions. No I/O.
 
-No region decides for the others, so a bucket can be made, removed and configured while some are cut
-off. Afterwards all have the same:
+No region has authority over the rest, so buckets can be created, deleted and configured during a
+network partition. All regions then converge by these rules:
 
-- A bucket is known by its name. Each of its documents, and its versioning, is as it was set last;
-  but one with object lock has versions.
-- A bucket made in two regions for the same owner is one bucket. If the owners differ, the one made
-  first has the name; the other bucket goes on as NAME-REGION with all its objects.
-- A removed bucket stays removed, unless it had objects that the remover hadn't seen. Then it comes
-  back everywhere. If it was made again meanwhile, they are in the new one, whose settings count;
-  but object lock stays.
-- A bucket that comes back has the last access settings of any region
+- A bucket is identified by its name. For each configuration document and for versioning, the last
+  write wins. A bucket with Object Lock always has versioning enabled.
+- Buckets created in two regions with the same name and owner become a single bucket. If the owners
+  differ, the older bucket keeps the name. The newer bucket is renamed to NAME-REGION and keeps its
+  objects.
+- A deleted bucket stays deleted, unless it had objects that the deleting region had not seen. The
+  bucket is then restored in all regions. If it was recreated in the meantime, those objects appear
+  in the new bucket. The new bucket's settings apply, except that Object Lock is retained.
+- A restored bucket gets the most recent access settings from any region
   (`rucket.state.last_access_settings`).
 """
 
@@ -65,7 +66,7 @@ _NAME_LENGTH_MAX = 63
 
 
 def join_regions(command: JoinRegions, hlc: int, transaction: Transaction) -> Outcome:
-    """Notes the region's name, and makes room for versions that come in pieces."""
+    """Records the region's name and creates the pseudo-bucket for chunked transfers."""
     if not command.name:
         transaction.delete(Table.META, JOINED_AS)
         return Committed(hlc)
@@ -76,12 +77,12 @@ def join_regions(command: JoinRegions, hlc: int, transaction: Transaction) -> Ou
 
 
 def joined_as(snapshot: Snapshot) -> str:
-    """The name of this region among replicating ones; empty if it hasn't joined any."""
+    """Returns this region's name in multi-region replication, or an empty string if not joined."""
     return (snapshot.get(Table.META, JOINED_AS) or b"").decode()
 
 
 def bucket_state(snapshot: Snapshot, name: str) -> BucketState | None:
-    """The state of a bucket, as other regions get it; None if there is none."""
+    """Returns the state of a bucket as sent to other regions, or None if the bucket is unknown."""
     bucket = find_bucket(snapshot, name)
     register = find_register(snapshot, Kind.BUCKET, name)
     removed = changes_noted(snapshot, Kind.REMOVAL, name)
@@ -108,12 +109,14 @@ def bucket_state(snapshot: Snapshot, name: str) -> BucketState | None:
 
 
 def removed_hlc_of(state: BucketState, bucket: BucketInfo) -> int:
-    """When a bucket of the same name and owner was last removed."""
+    """Returns the timestamp of the last deletion of a bucket with the same name and owner."""
     return state.removed.get(bucket.owner_id, 0)
 
 
 def is_news(snapshot: Snapshot, state: BucketState, *, is_needed: bool) -> bool:
-    """Whether merging it would change something; a look that saves a command."""
+    """Returns whether merging `state` would change anything, so that callers can skip the
+    command.
+    """
     here = bucket_state(snapshot, state.name)
     if _changes_bucket(here, state, is_needed=is_needed):
         return True
@@ -142,7 +145,9 @@ def _latest(ours: dict[str, int], theirs: dict[str, int]) -> dict[str, int]:
 def delete_bucket(
     command: DeleteBucket, hlc: int, transaction: Transaction, removal: Removal
 ) -> Outcome:
-    """Deletes a bucket, and keeps its access settings in case another region brings it back."""
+    """Deletes a bucket, and keeps its access settings in case another region restores the
+    bucket.
+    """
     is_kept = bool(command.region) and has_entities(transaction)
     state = bucket_state(transaction, command.name) if is_kept else None
     outcome = bucket_rules.delete_bucket(command, hlc, transaction, removal)
@@ -155,7 +160,7 @@ def delete_bucket(
 def merge_bucket(
     command: MergeBucket, hlc: int, transaction: Transaction, removal: Removal
 ) -> Outcome:
-    """Brings a bucket to the newest state of both regions."""
+    """Merges another region's state of a bucket into the local state."""
     state = command.state
     if max(state.hlc, state.versioning_hlc, *state.changed.values(), 0) >= hlc:
         return Conflicted()
@@ -217,8 +222,10 @@ def _merge_state(
 def _without_removed(
     state: BucketState, hlc: int, transaction: Transaction, removal: Removal
 ) -> BucketState | None:
-    """The local bucket after removals in the other region: an empty bucket of the same owner goes;
-    one with objects lives on, which the others learn of.
+    """Applies the other region's deletions and returns the resulting local state.
+
+    An empty bucket of the same owner is deleted. A bucket with objects survives, and its new state
+    is replicated to the other regions.
     """
     for owner_id, removed_hlc in state.removed.items():
         known = find_register(transaction, Kind.REMOVAL, state.name, owner_id)
@@ -238,19 +245,19 @@ def _without_removed(
         put_register(transaction, Kind.BUCKET, state.name, register)
     elif state.bucket is None or state.bucket.owner_id != here.bucket.owner_id:
         _write(_brought_back(here, hlc, transaction), here.bucket, transaction)
-    else:  # with the settings of the one that was made since
+    else:  # The settings of the recreated bucket apply.
         put_register(transaction, Kind.BUCKET, state.name, Register(hlc))
     return bucket_state(transaction, state.name)
 
 
 def _brought_back(state: BucketState, hlc: int, snapshot: Snapshot) -> BucketState:
-    """A bucket that was removed, with the settings that it had, for all to know."""
+    """Returns the state of a restored bucket, with new timestamps so that all regions adopt it."""
     names = (*state.changed, *(ACCESS_DOCUMENTS if has_entities(snapshot) else ()))
     return msgspec.structs.replace(state, hlc=hlc, changed=dict.fromkeys(names, hlc))
 
 
 def _merged(here: BucketState, there: BucketState) -> tuple[BucketState, BucketInfo]:
-    """The bucket of one owner as it is after the changes of both regions."""
+    """Merges two regions' states of a bucket that has the same owner in both."""
     ours, theirs = here.bucket, there.bucket
     assert ours is not None, "it is here"
     assert theirs is not None, "it is there"
@@ -267,7 +274,8 @@ def _merged(here: BucketState, there: BucketState) -> tuple[BucketState, BucketI
         # Before cluster version 4 there are no last access settings.
         is_tracked = name in ACCESS_DOCUMENTS and bool(here.last_access_settings)
         if is_tracked and is_carried_over((here, there)[is_theirs], name):
-            changed[name] = max(here.hlc, there.hlc)  # so that it still counts as carried over
+            # The document must still count as carried over.
+            changed[name] = max(here.hlc, there.hlc)
         if document is not None and (changed[name] > removed_hlc or name == OBJECT_LOCK):
             documents[name] = document
     is_theirs = (there.versioning_hlc, theirs.versioning) > (here.versioning_hlc, ours.versioning)
@@ -309,11 +317,13 @@ def _write(state: BucketState, bucket: BucketInfo, transaction: Transaction) -> 
 def _settle_clash(
     ours: BucketInfo, state: BucketState, hlc: int, transaction: Transaction
 ) -> Outcome:
-    """Two owners have made a bucket of this name: the first one keeps it."""
+    """Resolves a name conflict between buckets of different owners. The older bucket keeps the
+    name.
+    """
     theirs = state.bucket
     assert theirs is not None, "it is there"
     if (ours.created_hlc, ours.owner_id) < (theirs.created_hlc, theirs.owner_id):
-        return Committed(hlc)  # they will learn it from us
+        return Committed(hlc)  # The other region renames its bucket when it receives this state.
     old_name, name = ours.name.encode(), _free_name(ours, transaction)
     transaction.delete(Table.BUCKETS, old_name)
     transaction.delete(Table.BUCKETS_BY_OWNER, owner_prefix(ours.owner_id) + old_name)
@@ -329,7 +339,7 @@ def _settle_clash(
 
 
 def _free_name(bucket: BucketInfo, transaction: Transaction) -> str:
-    """A free name for the bucket, with its region."""
+    """Returns an unused name for the bucket, with its home region as a suffix."""
     number = 0
     while True:
         ending = f"-{bucket.home_region or 'other'}" + (f"-{number}" if number else "")

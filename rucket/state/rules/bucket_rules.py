@@ -1,4 +1,4 @@
-"""The commands on buckets. Source: S3 API Reference, the pages of their operations."""
+"""Applies bucket commands. Source: S3 API Reference, the page of each operation."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
 
 def create_bucket(command: CreateBucket, hlc: int, transaction: Transaction) -> Outcome:
-    """Makes the bucket. Its owner may make it again, to no effect, as in us-east-1."""
+    """Creates a bucket. As in us-east-1, recreating one's own bucket succeeds and has no effect."""
     existing = find_bucket(transaction, command.name)
     if existing is not None:
         if existing.owner_id == command.owner_id:
@@ -65,8 +65,10 @@ def create_bucket(command: CreateBucket, hlc: int, transaction: Transaction) -> 
 def delete_bucket(
     command: DeleteBucket, hlc: int, transaction: Transaction, removal: Removal
 ) -> Outcome:
-    """Removes the bucket if it holds no version and no delete marker. Pending uploads don't keep
-    it; they end, though it may take a while until nothing of them is left.
+    """Deletes a bucket if it contains no versions and no delete markers.
+
+    Incomplete multipart uploads do not prevent the deletion. They are aborted, and their rows may
+    be removed later.
     """
     bucket = find_bucket(transaction, command.name)
     statistics = find_statistics(transaction, command.bucket_id)
@@ -83,7 +85,7 @@ def delete_bucket(
 
 
 def remove_empty_bucket(bucket: BucketInfo, transaction: Transaction, removal: Removal) -> None:
-    """Removes the rows of a bucket without objects, and the uploads pending in it."""
+    """Removes the rows of an empty bucket and aborts its incomplete uploads."""
     removal.give_up_uploads(bucket_prefix(bucket.bucket_id))
     name = bucket.name.encode()
     transaction.delete(Table.BUCKETS, name)
@@ -94,7 +96,7 @@ def remove_empty_bucket(bucket: BucketInfo, transaction: Transaction, removal: R
 def put_configuration(
     command: PutBucketConfiguration, hlc: int, transaction: Transaction
 ) -> Outcome:
-    """Changes one of the bucket's documents. Taking away a missing one succeeds, as in S3."""
+    """Sets or deletes a configuration document. As in S3, deleting a missing document succeeds."""
     bucket = find_bucket(transaction, command.bucket_name)
     if bucket is None or bucket.bucket_id != command.bucket_id:
         return no_such_bucket()
@@ -110,7 +112,7 @@ def put_configuration(
 
 
 def give_bucket(command: GiveBucket, hlc: int, transaction: Transaction) -> Outcome:
-    """Gives the bucket another owner."""
+    """Transfers a bucket to another owner."""
     bucket = find_bucket(transaction, command.bucket_name)
     if bucket is None or bucket.bucket_id != command.bucket_id:
         return no_such_bucket()
@@ -127,7 +129,7 @@ def give_bucket(command: GiveBucket, hlc: int, transaction: Transaction) -> Outc
 
 
 def put_versioning(command: PutBucketVersioning, hlc: int, transaction: Transaction) -> Outcome:
-    """Enables or suspends versioning; the versions that are there stay."""
+    """Enables or suspends versioning. Existing versions are kept."""
     bucket = find_bucket(transaction, command.bucket_name)
     statistics = find_statistics(transaction, command.bucket_id)
     if bucket is None or statistics is None or bucket.bucket_id != command.bucket_id:

@@ -1,4 +1,4 @@
-"""The commands on the nodes of a cluster."""
+"""Applies the commands that manage cluster membership and placement."""
 
 from __future__ import annotations
 
@@ -38,16 +38,18 @@ _CHANGEABLE: Final = (
 )
 
 NODE_COUNT_MIN: Final = 3
-"""Fewer bear no loss."""
+"""A smaller cluster cannot tolerate the loss of a node."""
 
 JOINING_VERSION: Final = 3
-"""The cluster version from which on nodes are known to have been there."""
+"""The first cluster version that records whether a node has ever joined."""
 
 
 def change_node(command: ChangeClusterNode, hlc: int, transaction: Transaction) -> Outcome:
-    """Adds or changes a node. A node that is gone comes back only by being added again, not by
-    itself. No node may leave that the cluster needs: of several that are to leave at a time, the
-    first ones may.
+    """Adds or updates a node.
+
+    A removed node must be added again explicitly and cannot rejoin by itself. A node may not leave
+    if the cluster needs it. If several nodes are asked to leave at once, the earliest requests
+    succeed.
     """
     nodes = {node.name: node for node in cluster_nodes(transaction)}
     known = nodes.get(command.name)
@@ -74,11 +76,12 @@ def change_node(command: ChangeClusterNode, hlc: int, transaction: Transaction) 
 
 
 def removal_refusal(nodes: Iterable[ClusterNode], leaving: ClusterNode, version: int) -> str:
-    """Why the cluster needs a node; empty if it doesn't. Only nodes that have been there can take
-    the place of one.
+    """Returns the reason why a node cannot be removed, or an empty string if it can.
+
+    Only nodes that have joined count as replacements.
 
     Args:
-        nodes: all that there are or were.
+        nodes: All current and former nodes.
     """
     left = [node for node in nodes if node.name != leaving.name and node.state is NodeState.MEMBER]
     joined = [node for node in left if node.has_joined or version < JOINING_VERSION]
@@ -100,7 +103,7 @@ def removal_refusal(nodes: Iterable[ClusterNode], leaving: ClusterNode, version:
 
 
 def pause_moving(command: PauseMoving, hlc: int, transaction: Transaction) -> Outcome:
-    """Notes whether misplaced blobs are moved."""
+    """Pauses or resumes rebalancing."""
     if command.is_paused:
         transaction.put(Table.META, MOVING_PAUSED, b"")
     else:
@@ -109,7 +112,7 @@ def pause_moving(command: PauseMoving, hlc: int, transaction: Transaction) -> Ou
 
 
 def declare_placement(command: DeclarePlacement, hlc: int, transaction: Transaction) -> Outcome:
-    """Notes the placement that a node declares; it takes effect once all declare the same."""
+    """Records a node's configured placement, which takes effect once all nodes declare the same."""
     known = agreed_placement(transaction)
     by_node = {**known.by_node, command.node: command.choice}
     _settle_placement(msgspec.structs.replace(known, by_node=by_node), transaction)
@@ -117,11 +120,11 @@ def declare_placement(command: DeclarePlacement, hlc: int, transaction: Transact
 
 
 def _settle_placement(known: AgreedPlacement, transaction: Transaction) -> None:
-    """Has the choice of all nodes take effect, if it is the same. Nodes that are leaving or gone
-    don't count.
+    """Activates the declared placement if all nodes agree. Leaving and removed nodes are
+    ignored.
     """
     if not known.by_node:
-        return  # there may be nodes of earlier versions, which don't know it
+        return  # Nodes of earlier releases may not understand this row.
     members = [each.name for each in cluster_nodes(transaction) if each.state is NodeState.MEMBER]
     by_node = {name: known.by_node[name] for name in members if name in known.by_node}
     choices = set(by_node.values())
@@ -131,7 +134,7 @@ def _settle_placement(known: AgreedPlacement, transaction: Transaction) -> None:
 
 
 def forget_cluster(hlc: int, transaction: Transaction) -> Outcome:
-    """Removes all rows about the cluster."""
+    """Removes all rows that describe the cluster."""
     for node in cluster_nodes(transaction):
         transaction.delete(Table.REGION_NODES, node.name.encode())
     transaction.delete(Table.META, PLACEMENT)

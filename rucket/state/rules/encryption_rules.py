@@ -1,6 +1,6 @@
-"""RewrapDataKey: a data key gets another wrapping, and nothing else changes.
+"""Applies `RewrapDataKey`, which changes only how a data key is wrapped.
 
-Neither version nor Last-Modified of the object change: for its readers nothing has happened.
+The object's version ID and Last-Modified stay the same, so the change is invisible to clients.
 """
 
 from __future__ import annotations
@@ -21,9 +21,7 @@ if TYPE_CHECKING:
 
 
 def rewrap_data_key(command: RewrapDataKey, hlc: int, transaction: Transaction) -> Outcome:
-    """Replaces the encryption record of the version, or of the upload, if it is still the one that
-    was seen.
-    """
+    """Replaces the encryption record of a version or upload if it still has the expected value."""
     if command.upload_id:
         return _rewrap_upload(command, hlc, transaction)
     wanted = VersionName(command.hlc, command.version_id) if command.hlc else None

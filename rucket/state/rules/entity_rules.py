@@ -28,7 +28,7 @@ UNSTORABLE: Final = Rejected(
 
 
 def put_entities(command: PutEntities, hlc: int, transaction: Transaction) -> Outcome:
-    """Applies all writes, or none if one is rejected. The last write to an entity counts."""
+    """Applies all writes, or none if any is rejected. The last write to an entity wins."""
     if not are_storable(transaction, command.writes):
         return UNSTORABLE
     groups = _by_view_and_owner(list({write.key: write for write in command.writes}.values()))
@@ -48,7 +48,8 @@ def put_entities(command: PutEntities, hlc: int, transaction: Transaction) -> Ou
 def merge_entities(command: MergeEntities, hlc: int, transaction: Transaction) -> Outcome:
     """Merges each entity by the rule of its kind.
 
-    An entity from the future has to wait, so that every later local write outranks it.
+    An entity with a future timestamp must be retried later, so that every later local write
+    outranks it.
     """
     if not are_storable(transaction, command.entities):
         return UNSTORABLE
@@ -70,7 +71,7 @@ def merge_all(entities: Sequence[Entity], transaction: Transaction) -> bool:
 
 
 def are_storable(snapshot: Snapshot, entities: Sequence[Entity | EntityWrite]) -> bool:
-    """Whether all entities match declarations of the cluster version in force."""
+    """Returns whether all entities match declarations of the active cluster version."""
     version = cluster_version(snapshot)
     return all(is_storable(entity, version) for entity in entities)
 

@@ -1,7 +1,7 @@
-"""MoveExtent: some of a row's bytes are read from another blob, and nothing else changes.
+"""Applies `MoveExtent`, which points part of a row's content at a different blob.
 
-Readers, listings and locks of a version, an upload or a part notice nothing. Other changes of the
-row meanwhile stay, as long as it names the same bytes.
+The change is invisible to readers, listings and Object Lock. Concurrent changes to the row are
+preserved, as long as the row still references the same extent.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 def move_extent(
     command: MoveExtent, hlc: int, transaction: Transaction, removal: Removal
 ) -> Outcome:
-    """Has a row name `moved` wherever it names `extent`, whose blob is given up."""
+    """Replaces every occurrence of `extent` in a row with `moved`, and releases the old blob."""
     table, row_key = command.table, command.row_key
     if table not in WITH_ATTACHMENT and table is not Table.CONFLICTS:
         return Conflicted()

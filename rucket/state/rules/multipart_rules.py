@@ -1,5 +1,6 @@
-"""The commands on multipart uploads. Source: S3 API, CreateMultipartUpload, UploadPart,
-CompleteMultipartUpload, AbortMultipartUpload.
+"""Applies multipart upload commands.
+
+Source: S3 API, CreateMultipartUpload, UploadPart, CompleteMultipartUpload and AbortMultipartUpload.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ if TYPE_CHECKING:
     from rucket.state.deferred_deletions import Removal
 
 COMPLETED_UPLOAD_KEPT_MS = 24 * 60 * 60 * 1000
-"""How long a completed upload is remembered for clients that repeat the request."""
+"""How long the result of a completed upload is kept for clients that retry the request."""
 
 _COMPLETED_UPLOADS_LOOKED_AT = 4
 _PARTS_PER_SCAN = 1000
@@ -68,11 +69,11 @@ def create_upload(command: CreateMultipartUpload, hlc: int, transaction: Transac
 
 
 def put_part(command: PutPart, hlc: int, transaction: Transaction, removal: Removal) -> Outcome:
-    """Adds a part, over the one that had its number."""
+    """Adds a part, replacing any part with the same number."""
     if find_upload(transaction, command.bucket_id, command.key, command.upload_id) is None:
         return _no_such_upload(command.upload_id)
     if find_statistics(transaction, command.bucket_id) is None:
-        return no_such_bucket()  # its uploads are still being removed
+        return no_such_bucket()  # The deleted bucket's uploads are still being removed.
     if not may_be_named(command.content, transaction, is_shared=command.shares_blobs):
         return Conflicted()
     acquire(command.content, transaction)
@@ -88,7 +89,10 @@ def put_part(command: PutPart, hlc: int, transaction: Transaction, removal: Remo
 def complete_upload(
     command: CompleteMultipartUpload, hlc: int, transaction: Transaction, removal: Removal
 ) -> Outcome:
-    """Makes the object, if the gateway saw the present parts. Parts not chosen are given up."""
+    """Creates the object if the parts are unchanged since the gateway read them.
+
+    Unused parts are released.
+    """
     statistics = find_statistics(transaction, command.bucket_id)
     if statistics is None:
         return no_such_bucket()
@@ -109,7 +113,7 @@ def complete_upload(
         return refusal
     metadata = new_version(command.metadata, command.commit_id, hlc, statistics)
     metadata = written_after(command, metadata, current, statistics, transaction)
-    # The object gets its references before the parts give up theirs.
+    # The object acquires its references before the parts release theirs.
     acquire(borrowed, transaction)
     new = metadata, command.content
     put_newest(transaction, command.bucket_id, command.key, current, new, statistics, removal)
@@ -137,8 +141,10 @@ _Parts = dict[int, tuple[Part, Content]]
 
 
 def _parts(transaction: Transaction, upload_id: bytes, expected_count: int) -> _Parts:
-    """All parts of an upload, by number. There may be up to 10,000, so that they are read together;
-    few other rows are, if there are as many as expected.
+    """Returns all parts of an upload, by part number.
+
+    There can be 10,000 parts, so they are read in batches. `expected_count` sizes the scans so that
+    few unrelated rows are read.
     """
     parts: _Parts = {}
     position, stop = parts_range(upload_id)
@@ -156,7 +162,7 @@ def _parts(transaction: Transaction, upload_id: bytes, expected_count: int) -> _
 
 
 def _stale_choice(command: CompleteMultipartUpload, parts: _Parts) -> Outcome | None:
-    """The refusal of a choice of parts that have changed since; None if they haven't."""
+    """Returns the failure outcome if a selected part is missing or replaced, otherwise None."""
     for chosen in command.parts:
         found = parts.get(chosen.part_number)
         if found is None:
@@ -169,8 +175,9 @@ def _stale_choice(command: CompleteMultipartUpload, parts: _Parts) -> Outcome | 
 def _exchange_references(
     command: CompleteMultipartUpload, parts: _Parts
 ) -> tuple[Content, Content]:
-    """The extents that only the object names, and those that only parts name. For all others the
-    object takes over the references of the parts, so that nothing has to be counted.
+    """Returns the extents that only the object references, and those that only the parts reference.
+
+    For all other extents, the object takes over the parts' references, so no counts change.
     """
     wanted = Counter(extent.blob_id for extent in command.content.extents)
     given_up = []
@@ -191,18 +198,18 @@ def _exchange_references(
 def abort_upload(
     command: AbortMultipartUpload, hlc: int, transaction: Transaction, removal: Removal
 ) -> Outcome:
-    """Ends an upload and gives up its parts."""
+    """Aborts an upload and releases its parts."""
     if find_upload(transaction, command.bucket_id, command.key, command.upload_id) is None:
         return _no_such_upload(command.upload_id)
     if find_statistics(transaction, command.bucket_id) is None:
-        return no_such_bucket()  # see `put_part`
+        return no_such_bucket()  # See `put_part`.
     removal.give_up_parts(command.upload_id)
     remove_upload(transaction, command.bucket_id, command.key, command.upload_id)
     return Committed(hlc)
 
 
 def remove_upload(transaction: Transaction, bucket_id: int, key: str, upload_id: bytes) -> None:
-    """Removes the row of an upload that has ended, whose parts are taken care of."""
+    """Removes the row of a finished upload. The caller is responsible for the parts."""
     transaction.delete(Table.UPLOADS, upload_row_key(bucket_id, key, upload_id))
     statistics = find_statistics(transaction, bucket_id)
     assert statistics is not None, "whoever ends an upload has found its bucket"
@@ -243,8 +250,10 @@ def _no_such_upload(upload_id: bytes) -> Rejected:
 
 
 def _forget_old_completed_uploads(transaction: Transaction, hlc: int) -> None:
-    """Upload ids begin with the time of their creation, so the first rows are the oldest; a few
-    are looked at for each one that is added, which keeps up.
+    """Removes a few expired records of completed uploads.
+
+    Upload IDs start with their creation time, so the first rows are the oldest. Checking a few rows
+    per completion keeps up with new rows.
     """
     oldest = transaction.scan(Table.COMPLETED_UPLOADS, b"", None, _COMPLETED_UPLOADS_LOOKED_AT)
     for upload_id, value in oldest:

@@ -1,8 +1,9 @@
-"""The commands PutObject, DeleteObject, ChangeObject, MoveContent, RenameObject and ForgetGarbage.
+"""Applies PutObject, DeleteObject, ChangeObject, MoveContent, RenameObject and ForgetGarbage.
 
-Source: S3 API, PutObject and DeleteObject, with "Conditional writes" of the S3 User Guide. Where
-entity tags are compared on writes, RFC 9110 §13.1 is followed in full: If-None-Match takes tags as
-well as ``*``, and so does If-Match; If-Match on a missing object is NoSuchKey, in deletes too.
+Conditional writes follow RFC 9110 §13.1 in full. Both If-Match and If-None-Match accept ETags as
+well as ``*``. If-Match on a missing object fails with NoSuchKey, for deletes too.
+
+Source: S3 API, PutObject and DeleteObject, and S3 User Guide, "Conditional writes".
 """
 
 from __future__ import annotations
@@ -65,14 +66,14 @@ ANY_ETAG = "*"
 
 
 def no_such_bucket() -> Rejected:
-    """The bucket is gone, or another one has its name by now."""
+    """Returns the rejection for a bucket that has been deleted or recreated."""
     return Rejected(NoSuchBucket.code)
 
 
 def write_refusal(
     condition: WriteCondition, current: ObjectMetadata | None, key: str
 ) -> Rejected | None:
-    """Why a write may not happen; None if it may."""
+    """Returns the rejection if a write's precondition fails, otherwise None."""
     if condition.if_match:
         if current is None:
             return Rejected(NoSuchKey.code, details={"Key": key})
@@ -85,7 +86,7 @@ def write_refusal(
 
 
 def put_object(command: PutObject, hlc: int, transaction: Transaction, removal: Removal) -> Outcome:
-    """Makes a new current version, unless the condition says otherwise."""
+    """Creates a new current version if the precondition holds."""
     statistics = find_statistics(transaction, command.bucket_id)
     if statistics is None:
         return no_such_bucket()
@@ -98,7 +99,7 @@ def put_object(command: PutObject, hlc: int, transaction: Transaction, removal: 
     if command.content.extents:
         if not may_be_named(command.content, transaction, is_shared=command.shares_blobs):
             return Conflicted()
-        # Acquiring comes first: an object may be replaced by one that shares its blobs.
+        # Acquire first, because the new version may share blobs with the version it replaces.
         acquire(command.content, transaction)
     metadata = new_version(command.metadata, command.commit_id, hlc, statistics)
     if command.region:
@@ -116,7 +117,7 @@ def put_object(command: PutObject, hlc: int, transaction: Transaction, removal: 
 def new_version(
     metadata: ObjectMetadata, version_id: bytes, hlc: int, statistics: BucketStatistics
 ) -> ObjectMetadata:
-    """The gateway's metadata of an object, with the fields that only `apply` knows."""
+    """Completes the gateway's object metadata with the fields that only `apply` knows."""
     is_null = statistics.versioning != VERSIONING_ENABLED
     return msgspec.structs.replace(
         metadata, version_id=version_id, hlc=hlc, is_null_version=is_null
@@ -130,8 +131,10 @@ def written_after(
     statistics: BucketStatistics,
     transaction: Transaction,
 ) -> ObjectMetadata:
-    """The same with the versions that its writer had seen. For a null version that is the one it
-    replaces: a writer that knows the current version needn't know a null one behind it.
+    """Adds the causal history to a new version, which records the versions its writer had seen.
+
+    For a null version, the history is based on the null version that it replaces. A writer that
+    knows the current version may not know an older null version.
     """
     if command.region and metadata.is_null_version and statistics.versioning:
         current = find_version(transaction, command.bucket_id, command.key, NULL_VERSION)
@@ -141,8 +144,10 @@ def written_after(
 def delete_object(
     command: DeleteObject, hlc: int, transaction: Transaction, removal: Removal
 ) -> Outcome:
-    """Removes a version, or hides the current one behind a delete marker. Where there is none, it
-    succeeds, unless the condition has an entity tag; a size or time doesn't count, as in S3.
+    """Deletes a version, or adds a delete marker on top of the current version.
+
+    As in S3, deleting a missing object succeeds unless the condition has an ETag. Size and time
+    conditions are ignored in that case.
     """
     statistics = find_statistics(transaction, command.bucket_id)
     if statistics is None:
@@ -153,7 +158,8 @@ def delete_object(
     if command.version is None and statistics.versioning:
         return _add_delete_marker(command, hlc, transaction, statistics, removal)
     removed = (
-        find_object_with_content(transaction, bucket_id, key)  # there never were others
+        # The bucket has never had other versions.
+        find_object_with_content(transaction, bucket_id, key)
         if command.version is None
         else find_version(transaction, bucket_id, key, command.version)
     )
@@ -189,7 +195,7 @@ def _tell_of_removal(
     removed: ObjectMetadata,
     transaction: Transaction,
 ) -> None:
-    """Writes a tombstone for other regions, if there are any."""
+    """Writes a tombstone if the deletion must be replicated to other regions."""
     if region:
         version = NULL_VERSION if removed.is_null_version else name_of(removed)
         bucket = find_bucket(transaction, place[0])
@@ -205,7 +211,7 @@ def _add_delete_marker(
     statistics: BucketStatistics,
     removal: Removal,
 ) -> Outcome:
-    """Adds a delete marker, also where there is no object, as in S3."""
+    """Adds a delete marker. As in S3, the object need not exist."""
     current = find_object_with_content(transaction, command.bucket_id, command.key)
     if current is None and command.condition.if_match is not None:
         return Rejected(NoSuchKey.code, details={"Key": command.key})
@@ -232,7 +238,9 @@ def _add_delete_marker(
 
 
 def change_object(command: ChangeObject, hlc: int, transaction: Transaction) -> Outcome:
-    """Changes tags, ACL, retention or legal hold of a version, or restores an archived one."""
+    """Changes the tags, ACL, retention or legal hold of a version, or restores an archived
+    version.
+    """
     found = find_version(transaction, command.bucket_id, command.key, command.version)
     if found is None:
         if find_statistics(transaction, command.bucket_id) is None:
@@ -282,7 +290,7 @@ def change_object(command: ChangeObject, hlc: int, transaction: Transaction) -> 
 
 
 def no_such_version(key: str, version: VersionName | None) -> Rejected:
-    """There is no such object, or none of this version."""
+    """Returns the rejection for a missing object or version."""
     code = NoSuchKey.code if version is None else NoSuchVersion.code
     return Rejected(code, details={"Key": key})
 
@@ -290,7 +298,7 @@ def no_such_version(key: str, version: VersionName | None) -> Rejected:
 def move_content(
     command: MoveContent, hlc: int, transaction: Transaction, removal: Removal
 ) -> Outcome:
-    """Has a version name the copies of its bytes, and gives up the old blobs."""
+    """Points a version at the copies of its data and releases the old blobs."""
     found = find_version(transaction, command.bucket_id, command.key, command.version)
     if found is None or found[1] != command.expected:
         return Conflicted()
@@ -313,7 +321,7 @@ def move_content(
 def rename_object(
     command: RenameObject, hlc: int, transaction: Transaction, removal: Removal
 ) -> Outcome:
-    """Moves a row; not a byte of the object moves."""
+    """Moves an object's row to a new key, without copying any data."""
     bucket_id = command.bucket_id
     statistics = find_statistics(transaction, bucket_id)
     if statistics is None:
@@ -329,7 +337,7 @@ def rename_object(
         return Conflicted()
     metadata = msgspec.structs.replace(source[0], placement_group=command.placement_group)
     if command.region:
-        # For other regions it is another object, which is as new as its name.
+        # Other regions see the renamed object as a new object, created at the time of the rename.
         metadata = msgspec.structs.replace(metadata, hlc=hlc, version_id=command.commit_id)
         metadata = written_in(command.region, metadata, None if replaced is None else replaced[0])
         place = command.bucket_name, command.source_key
@@ -364,7 +372,7 @@ def _delete_refusal(condition: DeleteCondition, current: ObjectMetadata) -> Reje
 
 
 def forget_garbage(command: ForgetGarbage, hlc: int, transaction: Transaction) -> Outcome:
-    """Takes blobs off the list of garbage."""
+    """Removes blobs from the garbage list."""
     for blob_id in command.blob_ids:
         transaction.delete(Table.GARBAGE, blob_id)
     return Committed(hlc)

@@ -1,9 +1,9 @@
-"""Streams: followers of the log for receivers outside, with their positions and notes.
+"""Stores the positions and notes of streams, which follow the log for external consumers.
 
 ::
 
     STREAMS   ordered(name)              StreamPosition
-              ordered(name), key         the note of that key, as it is
+              ordered(name), key         the raw value of the note
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from rucket.state.commands import Command
 
 OF_OTHER_LOGS = "heard/"
-"""The beginning of the names of streams whose positions are in the log of another region."""
+"""The name prefix of streams whose positions refer to another region's log."""
 
 _STREAMS_MAX = 10_000
 
@@ -30,7 +30,7 @@ _ADVANCES_FROM_VERSION: Final = 4
 
 
 def note_stream(command: NoteStream, hlc: int, transaction: Transaction) -> Outcome:
-    """Moves the position, which may go back, and puts down the notes."""
+    """Sets the position of a stream, which may move backwards, and writes the notes."""
     name = ordered(command.name)
     if command.position is not None and not _is_outdated(command, transaction):
         transaction.put(Table.STREAMS, name, STREAM_POSITION.encode(command.position))
@@ -43,9 +43,9 @@ def note_stream(command: NoteStream, hlc: int, transaction: Transaction) -> Outc
 
 
 def _is_outdated(command: NoteStream, transaction: Transaction) -> bool:
-    """Whether a former leader, which was paused, reports progress that its successor has passed.
+    """Returns whether a stalled former leader reports progress that its successor has passed.
 
-    The log may have been trimmed up to the stored position, so the stream must not move back.
+    The log may have been truncated up to the stored position, so the stream must not move back.
     """
     if not command.only_advances or cluster_version(transaction) < _ADVANCES_FROM_VERSION:
         return False
@@ -56,13 +56,13 @@ def _is_outdated(command: NoteStream, transaction: Transaction) -> bool:
 
 
 def end_stream(command: EndStream, hlc: int, transaction: Transaction) -> Outcome:
-    """Forgets all that is known of a stream; harmless where there is none."""
+    """Deletes a stream's position and notes. Succeeds even if the stream does not exist."""
     forget_stream(command.name, transaction)
     return Committed(hlc)
 
 
 def forget_stream(name: str, transaction: Transaction) -> None:
-    """The same, for a server that doesn't run yet."""
+    """Deletes a stream directly, without a command. Offline tools can call this."""
     start = ordered(name)
     stop = prefix_end(start)
     assert stop is not None, "it ends in zeros"
@@ -70,20 +70,21 @@ def forget_stream(name: str, transaction: Transaction) -> None:
 
 
 def is_about_streams(command: Command) -> bool:
-    """Whether a command only notes the progress of a stream: a stream that noted its progress after
-    each of these would never end.
+    """Returns whether a command only records stream progress.
+
+    A stream that recorded its progress after each such command would loop forever.
     """
     return isinstance(command, NoteStream | EndStream)
 
 
 def stream_position(snapshot: Snapshot, name: str) -> StreamPosition | None:
-    """How far a stream has come; None for one that is new."""
+    """Returns the position of a stream, or None for a new stream."""
     value = snapshot.get(Table.STREAMS, ordered(name))
     return None if value is None else STREAM_POSITION.decode(value)
 
 
 def stream_positions(snapshot: Snapshot) -> dict[str, StreamPosition]:
-    """How far each stream has come."""
+    """Returns the position of every stream, by name."""
     found: dict[str, StreamPosition] = {}
     start = b""
     while len(found) < _STREAMS_MAX and (rows := snapshot.scan(Table.STREAMS, start, None, 1)):
@@ -98,15 +99,16 @@ def stream_positions(snapshot: Snapshot) -> dict[str, StreamPosition]:
 
 
 def stream_note(snapshot: Snapshot, name: str, key: bytes) -> bytes | None:
-    """The note of a stream under a key."""
+    """Returns a stream's note for `key`, if any."""
     return snapshot.get(Table.STREAMS, ordered(name) + key)
 
 
 def stream_notes(
     snapshot: Snapshot, name: str, after: bytes, limit: int, prefix: bytes = b""
 ) -> list[tuple[bytes, bytes]]:
-    """The first `limit` notes whose keys begin with `prefix` and come after `after` (empty: from
-    the first one on), with their keys.
+    """Returns up to `limit` (key, value) notes whose keys start with `prefix` and follow `after`.
+
+    An empty `after` starts at the first note.
     """
     start = ordered(name)
     first = start + max(prefix or b"\0", after + b"\0" if after else b"")

@@ -1,7 +1,7 @@
-"""Applies the commands on users and access keys by the rules of the cluster version. Pure.
+"""Applies user and access key commands according to the cluster version. No I/O.
 
-Before version 4 a user is one record (`rucket.state.users.user_rules`,
-`rucket.state.users.user_merging`). From version 4 on, these commands also maintain the user's facts
+Before version 4, a user is a single record (`rucket.state.users.user_rules`,
+`rucket.state.users.user_merging`). From version 4, these commands also maintain the user's facts
 (`rucket.state.users.user_facts`).
 """
 
@@ -53,7 +53,7 @@ if TYPE_CHECKING:
     )
 
 _RESENT: Final = "resent"
-"""The detail of a user's register if a merge has produced a record that must be sent on."""
+"""The register detail that marks a merged user record as needing to be sent to other regions."""
 
 
 def put_user(command: PutUser, hlc: int, transaction: Transaction) -> Outcome:
@@ -84,7 +84,7 @@ def put_user(command: PutUser, hlc: int, transaction: Transaction) -> Outcome:
 
 
 def delete_user(command: DeleteUser, hlc: int, transaction: Transaction) -> Outcome:
-    """Deletes a user with its facts. If regions replicate, the deletion is a fact that remains."""
+    """Deletes a user and the user's facts. With multiple regions, a deletion fact is kept."""
     user = find_user(transaction, command.name)
     outcome = user_rules.delete_user(command, hlc, transaction)
     if user is not None and isinstance(outcome, Committed) and has_entities(transaction):
@@ -101,7 +101,9 @@ def _forget_facts(user_id: str, transaction: Transaction) -> None:
 
 
 def put_access_key(command: PutAccessKey, hlc: int, transaction: Transaction) -> Outcome:
-    """Creates an access key. It records which creation of its user's id it belongs to."""
+    """Creates an access key, which records the creation time of its user in case the ID is
+    reused.
+    """
     user = find_user(transaction, command.access_key.user_name)
     created_hlc = user.created_hlc if user is not None and has_entities(transaction) else 0
     access_key = msgspec.structs.replace(command.access_key, user_created_hlc=created_hlc)
@@ -121,7 +123,9 @@ def delete_access_key(command: DeleteAccessKey, hlc: int, transaction: Transacti
 
 
 def merge_access_key(command: MergeAccessKey, hlc: int, transaction: Transaction) -> Outcome:
-    """Merges an access key. A key of a deleted user is not kept, even if the id is in use again."""
+    """Merges an access key. A deleted user's key is dropped, even if the user ID has been
+    reused.
+    """
     access_key = command.access_key
     if not has_entities(transaction):
         if access_key is not None:
@@ -130,8 +134,8 @@ def merge_access_key(command: MergeAccessKey, hlc: int, transaction: Transaction
         return user_merging.merge_access_key(command, hlc, transaction)
     before = find_access_key(transaction, command.access_key_id)
     if access_key is not None and before is None:
-        # A full sync can send a new key before the log sends the creation of its user. The log
-        # then repeats the key, so nothing must record it as merged.
+        # A full sync can send a new key before the log sends the creation of the key's user. The
+        # log then repeats the key, so the key must not be recorded as merged.
         owner = find_user_by_id(transaction, command.canonical_id)
         if owner is None or owner.created_hlc < access_key.user_created_hlc:
             return Committed(hlc, existed=True)
@@ -148,7 +152,7 @@ def merge_access_key(command: MergeAccessKey, hlc: int, transaction: Transaction
 
 
 def merge_user(command: MergeUser, hlc: int, transaction: Transaction) -> Outcome:
-    """Merges the deletions, the facts and the creation of a user from another region."""
+    """Merges a user's deletions, facts and creation from another region."""
     if not has_entities(transaction):
         return user_merging.merge_user(command, hlc, transaction)
     if not are_storable(transaction, command.facts):
@@ -156,7 +160,7 @@ def merge_user(command: MergeUser, hlc: int, transaction: Transaction) -> Outcom
     if _newest_hlc(command) >= hlc:
         return Conflicted()
     has_changed = False
-    # Both users have to be converted before a name clash renames one of them.
+    # Both users must be converted before a name conflict renames either user.
     if (namesake := find_user(transaction, command.name)) is not None:
         has_changed |= convert_user(namesake.canonical_id, transaction)
     if command.user is not None:
@@ -182,10 +186,10 @@ def _newest_hlc(command: MergeUser) -> int:
 
 
 def _noted_deletions(snapshot: Snapshot, command: MergeUser) -> list[Entity]:
-    """The deletions that only registers record, because an earlier cluster version applied them.
+    """Returns the deletions that an earlier cluster version recorded only in registers.
 
-    Under that version a deleted user could come back, and the user may be in use again. Such a
-    user is kept wherever it exists already, and wherever its deletion was never applied.
+    Under that version, a deleted user could be resurrected and may be in use again. Such a user is
+    kept wherever the user already exists, and wherever the deletion was never applied.
     """
     known = changes_noted(snapshot, Kind.USER_REMOVAL, command.name)
     sent, deletions = command.user, []
@@ -222,7 +226,8 @@ def _merge_record(
         user_merging.replace_user(None, user, transaction)
         has_changed = True
     elif record.created_hlc > user.created_hlc:
-        # Two regions created the same id. A deletion between the two must spare the later one.
+        # Two regions created the same ID. A deletion between the two creations must spare the
+        # later.
         later = msgspec.structs.replace(user, created_hlc=record.created_hlc)
         user_merging.replace_user(user, later, transaction)
         has_changed = True
@@ -233,8 +238,8 @@ def _merge_record(
     refresh_user(user_id, transaction)
     merged = find_user_by_id(transaction, user_id)
     differs = merged is not None and facts_in(merged) != facts_in(without_receipts(record)[0])
-    # A region that keeps whole records holds the one with the latest timestamp. If that is not the
-    # result of the merge, the result is sent with a later timestamp.
+    # A region that stores whole records keeps the record with the latest timestamp. If that record
+    # is not the merge result, the result is sent with a later timestamp.
     if has_changed and (differs or command.changed_hlc < known_hlc):
         register = Register(hlc, detail=_RESENT)
     else:
@@ -245,7 +250,7 @@ def _merge_record(
 
 
 def _refuse_deleted(command: MergeUser, user_id: str, hlc: int, transaction: Transaction) -> bool:
-    """Sends a deletion again if the other region has changed the deleted user since."""
+    """Sends a deletion again if the other region has since changed the deleted user."""
     refresh_user(user_id, transaction)
     deleted_hlc = deleted_hlc_of(transaction, user_id)
     has_changed = user_merging.note_removal(command.name, user_id, deleted_hlc, transaction)
@@ -266,7 +271,7 @@ def _note_absence(
     if known is None or known.hlc < command.changed_hlc:
         register = Register(command.changed_hlc, is_removed=True)
     elif known.hlc > command.changed_hlc and was_present:
-        # A later record from here may bring the user back in a region that keeps whole records.
+        # A later local record could resurrect the user in a region that stores whole records.
         register = Register(hlc, is_removed=True, detail=_RESENT)
     else:
         return False
@@ -275,7 +280,7 @@ def _note_absence(
 
 
 def is_resent(snapshot: Snapshot, command: MergeUser) -> bool:
-    """Whether the result of an applied merge must be sent to the other regions."""
+    """Returns whether the result of an applied merge must be sent to the other regions."""
     user = None if command.user is None else find_user_by_id(snapshot, command.user.canonical_id)
     register = find_register(snapshot, Kind.USER, command.name if user is None else user.name)
     return (

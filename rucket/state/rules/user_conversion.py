@@ -1,8 +1,8 @@
-"""Converts the users of earlier cluster versions to facts, a batch at a time. Pure.
+"""Converts the users of earlier cluster versions to facts, in batches. No I/O.
 
 The command that raises the cluster version converts the first batch. A row in META holds the
-position while users remain. Until its turn comes, a user works as before and is converted by its
-first change.
+position while users remain. An unconverted user works as before, and is converted early if
+modified.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ if TYPE_CHECKING:
     from rucket.state.outcomes import Outcome
 
 USERS_PER_BATCH: Final = 200
-"""Part of the rules of `apply`: all nodes must convert the same users in the same command."""
+"""This is part of the state machine, because all nodes must convert the same users per command."""
 
 _POSITION: Final = b"next_user_to_convert"
 
 
 def raise_and_convert(command: RaiseClusterVersion, hlc: int, transaction: Transaction) -> Outcome:
-    """Raises the cluster version, and starts the conversion if the new version calls for it."""
+    """Raises the cluster version, and starts the conversion if the new version requires it."""
     had_entities = has_entities(transaction)
     outcome = raise_cluster_version(command, hlc, transaction)
     if has_entities(transaction) and not had_entities:
@@ -45,7 +45,7 @@ def convert_users(hlc: int, transaction: Transaction) -> Outcome:
 
 
 def has_users_to_convert(snapshot: Snapshot) -> bool:
-    """Whether a conversion has started and is not finished."""
+    """Returns whether a conversion is in progress."""
     return snapshot.get(Table.META, _POSITION) is not None
 
 

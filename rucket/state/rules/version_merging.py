@@ -1,17 +1,17 @@
-"""Merging of versions and removals from other regions. Pure.
+"""Merges versions and deletions from other regions. No I/O.
 
-The outcome is the same in any order of arrival, however often and late they come:
+The result is the same regardless of the order, delay or duplication of messages:
 
-- A version has its place by its stamp. A removed one doesn't come back.
-- Of null versions a key has one: the newest. A deleted one stays deleted, unless it was written
-  later.
-- A version that lost without its winner's writer having seen it is noted as a conflict; if no row
-  has it any more, it is kept hidden.
-- Attributes that change in place take the latest change, each by itself; a retention in compliance
-  mode is never cut short.
+- Versions are ordered by timestamp. A deleted version is never resurrected.
+- A key has at most one null version, which is the newest. A deleted null version stays deleted,
+  unless it was written after the deletion.
+- A version that loses to a concurrent write is recorded as a conflict. If no other row holds the
+  version, the conflict keeps it as a hidden version.
+- Each in-place attribute independently takes its latest change. A retention in compliance mode is
+  never shortened.
 
-An entry's own stamp is greater than any that it brings, so that the next writer has a greater one,
-too: a version ahead of this region's clock has to come again.
+A log entry's timestamp must be greater than every timestamp that the entry carries, so that later
+local writes win. A version that is ahead of this region's clock must therefore be sent again later.
 """
 
 from __future__ import annotations
@@ -58,7 +58,10 @@ _COMPLIANCE = "COMPLIANCE"
 def merge_version(
     command: MergeVersion, hlc: int, transaction: Transaction, removal: Removal
 ) -> Outcome:
-    """Puts a version at its place. If it isn't needed, it `existed`, and its blobs are garbage."""
+    """Inserts a version in timestamp order.
+
+    If the version is not needed, the outcome has `existed` set and the new blobs stay unreferenced.
+    """
     statistics = find_statistics(transaction, command.bucket_id)
     if statistics is None:
         return no_such_bucket()
@@ -92,17 +95,20 @@ def merge_version(
 
 @enum.unique
 class Need(enum.Enum):
-    """The parts of another region's version that this one needs."""
+    """The parts of a remote version that the local region needs."""
 
     ALL = "all"
     CHANGES = "changes"
-    """Attributes that change in place."""
+    """Only the attributes that change in place."""
 
     NOTHING = "nothing"
 
 
 def need_of(snapshot: Snapshot, place: tuple[int, str, str], new: ObjectMetadata) -> Need:
-    """The missing parts of a version here; `place` is bucket id, bucket name and key."""
+    """Returns which parts of a version are missing locally.
+
+    `place` is the bucket ID, the bucket name and the key.
+    """
     bucket_id, *names = place
     bucket_name, key = names
     found = find_version(snapshot, bucket_id, key, name_of(new))
@@ -153,7 +159,7 @@ def _insert(command: MergeVersion, hlc: int, transaction: Transaction, removal: 
     newest = newest_version(transaction, bucket_id, key, statistics)
     if newest is not None:
         winner, loser = (new, newest) if is_newer(new[0], newest[0]) else (newest, new)
-        # The writer of a null version notes only the null ones that it had seen.
+        # A null version's history covers only the null versions that its writer had seen.
         is_known = loser[0].is_null_version or not winner[0].is_null_version
         if is_known and not had_seen(winner[0], loser[0]):
             name = name_of(winner[0])
@@ -164,8 +170,9 @@ def _insert(command: MergeVersion, hlc: int, transaction: Transaction, removal: 
 def merge_removal(
     command: MergeRemoval, hlc: int, transaction: Transaction, removal: Removal
 ) -> Outcome:
-    """Removes a version, and leaves a tombstone. Versions in another owner's bucket of that name
-    aren't here.
+    """Deletes a version and leaves a tombstone.
+
+    A deletion in another owner's bucket of the same name is ignored.
     """
     stone, place = command.tombstone, (command.bucket_name, command.key)
     if stone.hlc >= hlc:
@@ -194,7 +201,7 @@ def merge_removal(
 
 
 def with_latest_changes(here: ObjectMetadata, there: ObjectMetadata) -> ObjectMetadata:
-    """A version with the latest changes in place of either region."""
+    """Returns a version with the latest in-place changes from both regions."""
     ours = {} if here.history is None else here.history.changed
     theirs = {} if there.history is None else there.history.changed
     if not theirs:
@@ -222,7 +229,7 @@ def with_latest_changes(here: ObjectMetadata, there: ObjectMetadata) -> ObjectMe
 def _stricter(
     here: Retention | None, there: Retention | None, latest: Retention | None
 ) -> Retention | None:
-    """The one that was set last, unless it would cut one in compliance mode short."""
+    """Returns the latest retention, unless that would shorten a retention in compliance mode."""
     kept = [each for each in (here, there) if each is not None and each.mode == _COMPLIANCE]
     if kept:
         return max(kept, key=lambda retention: retention.retain_until_ms)
@@ -237,7 +244,7 @@ def _hide(
     transaction: Transaction,
     removal: Removal,
 ) -> None:
-    """Keeps a version that came too late, which has its references, apart."""
+    """Stores a losing version as a hidden conflict. The version already holds its references."""
     if new[0].is_delete_marker:
         removal.give_up(new[1], new[0].version_id)
     note_conflict(transaction, place, new, winner, hlc, is_hidden=True)
@@ -246,7 +253,7 @@ def _hide(
 def _keep_hidden(
     old: Version, winner: VersionName, place: tuple[str, str], hlc: int, transaction: Transaction
 ) -> None:
-    """Keeps a version that is about to be removed."""
+    """Keeps a version as a hidden conflict before the version is removed."""
     if not old[0].is_delete_marker:
         acquire(old[1], transaction)
         note_conflict(transaction, place, old, winner, hlc, is_hidden=True)
@@ -261,7 +268,7 @@ def _remove(
 
 
 def _end_upload(command: MergeVersion, transaction: Transaction, removal: Removal) -> None:
-    """The version has its own references by now."""
+    """Removes the transfer upload. The version must already hold its own references."""
     upload_id = command.upload_id
     if find_upload(transaction, TRANSFERS_ID, command.upload_key, upload_id) is not None:
         removal.give_up_parts(upload_id)

@@ -1,8 +1,8 @@
-"""The kinds of entity that describe a user. Pure.
+"""The kinds of entity that describe a user. No I/O.
 
-Everything about a user that can change is a *fact*: an entity that the user's canonical id owns.
+Every mutable property of a user is a *fact*, which is an entity owned by the user's canonical ID.
 The row in USERS is a view of these facts (`rucket.state.users.user_view`), so that authentication
-reads one row.
+reads a single row.
 """
 
 from __future__ import annotations
@@ -23,25 +23,25 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
 
 POLICIES_SIZE_BYTES_MAX: Final = 20 * 1024
-"""The limit for all inline policies of a user together. AWS allows 2,048 characters."""
+"""The limit on the total size of a user's inline policies. AWS allows 2,048 characters."""
 
 _USER: Final = "user_id"
 _FLAG: Final = Codec(bool)
 _TEXT: Final = Codec(str)
 
 BASELINE: Final = EntityKind(1, "user-baseline", (_USER,), _FLAG, latest_or_present)
-"""Marks a user as described by facts. Its timestamp is that of the user's creation, or of the
-newest whole record that facts were inferred from.
+"""Marks a user as described by facts. The timestamp is the user's creation time, or the time of the
+newest whole record from which facts were inferred.
 """
 
 DELETION: Final = EntityKind(2, "user-deletion", (_USER,), _TEXT, latest_or_present)
-"""A user with this id that was created up to this timestamp is deleted, with its keys and its IAM
-users. The value is the user's account id, which is empty for an IAM user.
+"""Deletes any user with this ID that was created up to this timestamp, along with the user's keys
+and IAM users. The value is the user's account ID, which is empty for an IAM user.
 """
 
 ROOT_CREATED: Final = EntityKind(3, "user-root-created", (_USER,), Codec(int), latest_or_present)
-"""When the root user of an IAM user was created. A root user can be deleted and created again with
-the same id, and the new one must not inherit IAM users.
+"""The creation time of an IAM user's root user. A root user can be deleted and recreated with the
+same ID, and the new root user must not inherit IAM users.
 """
 
 DISPLAY_NAME: Final = EntityKind(4, "user-display-name", (_USER,), _TEXT, latest_or_present)
@@ -76,12 +76,12 @@ USER_KINDS: Final[dict[int, EntityKind[Any]]] = {
 
 
 def stored_facts(snapshot: Snapshot, user_id: str) -> list[Entity]:
-    """All facts of a user, including tombstones."""
+    """Returns all facts of a user, including tombstones."""
     return [fact for kind in USER_KINDS.values() for fact in kind.entities_of(snapshot, user_id)]
 
 
 def facts_in(user: User) -> dict[EntityKey, bytes | None]:
-    """The facts that a whole user record states. A fact that does not hold is left out."""
+    """Returns the facts that a whole user record states. Facts that do not hold are omitted."""
     user_id, iam = user.canonical_id, user.iam
     writes = [DISPLAY_NAME.write(user_id, user.display_name)]
     if user.email:
@@ -105,7 +105,7 @@ def facts_in(user: User) -> dict[EntityKey, bytes | None]:
 def writes_between(
     before: User | None, after: User, restated: Collection[EntityKey] = ()
 ) -> tuple[EntityWrite, ...]:
-    """The writes that turn the record `before` into `after`.
+    """Returns the writes that turn the record `before` into `after`.
 
     Args:
         restated: facts to write even if they are unchanged. Repeating a restriction must override
@@ -120,7 +120,7 @@ def writes_between(
 
 
 def with_facts(user: User, facts: Sequence[Entity]) -> User:
-    """The record of `user` as `facts` describe it."""
+    """Returns the record of `user` as described by `facts`."""
     values: dict[int, dict[str, Any]] = {number: {} for number in USER_KINDS}
     for fact in sorted(facts, key=lambda each: each.newest_hlc):
         if fact.value is not None:

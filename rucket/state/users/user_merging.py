@@ -1,11 +1,11 @@
 """Merges users and access keys from other regions as whole records. The last change wins.
 
-From cluster version 4 on, `rucket.state.rules.user_commands` merges each fact of a user on its own.
-It uses this module for names, attributes and access keys.
+From cluster version 4, `rucket.state.rules.user_commands` merges each fact of a user separately,
+and uses this module only for names, attributes and access keys.
 
-A user is known by the canonical id. Regions that were on their own may each have a user of the same
-name: the one made first keeps it, and the other one is called NAME-ID from then on, with all access
-keys.
+A user is identified by canonical ID. Regions that were partitioned may each have created a user
+with the same name. The older user keeps the name. The newer user is renamed to NAME-ID and keeps
+all access keys.
 """
 
 from __future__ import annotations
@@ -40,11 +40,11 @@ if TYPE_CHECKING:
 
 _NAME_LENGTH_MAX = 55
 _ID_LENGTH = 8
-"""Of a name that follows from another one; together, and with a hyphen, 64."""
+"""Length of the ID suffix of a renamed user. With the name and a hyphen, the total is 64."""
 
 
 def user_changed_hlc(snapshot: Snapshot, name: str) -> int:
-    """When a user was last changed, or removed; 0 if nothing is known of one."""
+    """Returns the timestamp of a user's last change or deletion, or 0 if the user is unknown."""
     register = find_register(snapshot, Kind.USER, name)
     if register is not None:
         return register.hlc
@@ -53,7 +53,9 @@ def user_changed_hlc(snapshot: Snapshot, name: str) -> int:
 
 
 def access_key_changed_hlc(snapshot: Snapshot, access_key_id: str) -> int:
-    """The same for an access key."""
+    """Returns the timestamp of an access key's last change or deletion, or 0 if the key is
+    unknown.
+    """
     register = find_register(snapshot, Kind.ACCESS_KEY, access_key_id)
     if register is not None:
         return register.hlc
@@ -62,8 +64,10 @@ def access_key_changed_hlc(snapshot: Snapshot, access_key_id: str) -> int:
 
 
 def merge_user(command: MergeUser, hlc: int, transaction: Transaction) -> Outcome:
-    """Takes the user as changed there, unless it was changed here since. Of two users with the same
-    e-mail address, the one made first keeps it. Access keys stay with their user.
+    """Applies another region's change to a user, unless the user has a newer local change.
+
+    If two users have the same email address, the older user keeps the address. Access keys stay
+    with their user.
     """
     if max(command.changed_hlc, *command.removed.values(), 0) >= hlc:
         return Conflicted()
@@ -87,7 +91,7 @@ def merge_user(command: MergeUser, hlc: int, transaction: Transaction) -> Outcom
 
 
 def replace_user(existing: User | None, user: User, transaction: Transaction) -> None:
-    """Writes the rows of a user. If another user has the e-mail address, the older one keeps it."""
+    """Writes the rows of a user. If two users share an email address, the older user keeps it."""
     if existing is not None:
         delete_attributes(transaction, existing)
     _put(_with_free_attributes(user, transaction), transaction)
@@ -107,8 +111,9 @@ def _merge_removal(command: MergeUser, hlc: int, transaction: Transaction) -> Ou
 
 
 def note_removal(name: str, canonical_id: str, removed_hlc: int, transaction: Transaction) -> bool:
-    """Records that a user was deleted, and removes the access keys that existed then. Returns
-    whether the deletion was new.
+    """Records that a user was deleted, and removes the access keys that existed at that time.
+
+    Returns whether the deletion was new.
     """
     known = find_register(transaction, Kind.USER_REMOVAL, name, canonical_id)
     if known is not None and known.hlc >= removed_hlc:
@@ -122,7 +127,7 @@ def note_removal(name: str, canonical_id: str, removed_hlc: int, transaction: Tr
 
 
 def access_keys_of(user_name: str, transaction: Transaction) -> list[AccessKey]:
-    """All access keys of a user."""
+    """Returns all access keys of a user."""
     prefix = access_key_attribute(user_name)
     rows = transaction.scan(Table.USER_ATTRIBUTES, prefix, prefix_end(prefix), sys.maxsize)
     found = [find_access_key(transaction, key[len(prefix) :].decode()) for key, _ in rows]
@@ -130,7 +135,7 @@ def access_keys_of(user_name: str, transaction: Transaction) -> list[AccessKey]:
 
 
 def with_own_name(user: User, hlc: int, transaction: Transaction) -> User:
-    """The user with the name here. If another user has it, one of them is renamed."""
+    """Returns the user with the local name. If another user has that name, the newer is renamed."""
     name_here = find_user_name(transaction, "canonical_id", user.canonical_id)
     if name_here is not None:
         return msgspec.structs.replace(user, name=name_here)
@@ -154,7 +159,7 @@ def with_own_name(user: User, hlc: int, transaction: Transaction) -> User:
 
 
 def _renamed(user: User) -> User:
-    """A user whose name belongs to another one."""
+    """Returns the user with a new name, because another user has the original name."""
     suffix = f"-{user.canonical_id[:_ID_LENGTH]}"
     if user.iam is None:
         return msgspec.structs.replace(user, name=user.name[:_NAME_LENGTH_MAX] + suffix)
@@ -165,7 +170,7 @@ def _renamed(user: User) -> User:
 
 
 def _is_later(there: tuple[int, User | None], here: tuple[int, User | None]) -> bool:
-    """Whether a user was changed later there; removed, if it was at the same stamp."""
+    """Returns whether the remote change wins over the local change. A deletion wins a tie."""
     if there[0] != here[0]:
         return there[0] > here[0]
     if there[1] is None or here[1] is None:
@@ -181,7 +186,7 @@ def _with_free_attributes(user: User, transaction: Transaction) -> User:
         assert other_name is not None, "it was compared"
         other = find_user(transaction, other_name)
         if attribute != "email" or other is None:
-            continue  # only the same user has the same drawn id
+            continue  # Random IDs never collide between different users.
         if (other.created_hlc, other.name) < (user.created_hlc, user.name):
             return msgspec.structs.replace(user, email="")
         delete_attributes(transaction, other)
@@ -197,15 +202,17 @@ def _put(user: User, transaction: Transaction) -> None:
 
 
 def merge_access_key(command: MergeAccessKey, hlc: int, transaction: Transaction) -> Outcome:
-    """Takes the access key, unless it was removed here since. Its user came before it; keys of a
-    removed user aren't kept, even if another user has the name.
+    """Applies another region's change to an access key, unless the key was deleted here later.
+
+    A user always arrives before the user's keys. A deleted user's keys are dropped, even if another
+    user now has the name.
     """
     if command.changed_hlc >= hlc:
         return Conflicted()
     access_key_id, access_key = command.access_key_id, command.access_key
     existing = find_access_key(transaction, access_key_id)
     if command.changed_hlc <= access_key_changed_hlc(transaction, access_key_id):
-        return Committed(hlc, existed=True)  # no id is drawn twice
+        return Committed(hlc, existed=True)  # Access key IDs are never generated twice.
     register = Register(command.changed_hlc, access_key is None)
     put_register(transaction, Kind.ACCESS_KEY, access_key_id, register)
     if existing is not None:
@@ -226,7 +233,7 @@ def delete_key_rows(access_key: AccessKey, transaction: Transaction) -> None:
 
 
 def _put_access_key(access_key: AccessKey, user_name: str, transaction: Transaction) -> None:
-    """Gives an access key to a user who may have had another name."""
+    """Stores an access key for a user who may have been renamed."""
     if user_name != access_key.user_name:
         sealed_for = access_key.sealed_for or access_key.user_name
         access_key = msgspec.structs.replace(access_key, user_name=user_name, sealed_for=sealed_for)

@@ -1,4 +1,4 @@
-"""The commands on users and access keys."""
+"""Applies the commands that change users and access keys."""
 
 from __future__ import annotations
 
@@ -36,8 +36,9 @@ _ACCESS_KEYS_PER_SCAN = 100
 
 
 def put_user(command: PutUser, hlc: int, transaction: Transaction) -> Outcome:
-    """Makes or changes a user. Names, canonical ids, accounts and e-mail addresses are unique. A
-    change of a user below an account has to know the last one, or would undo it.
+    """Creates or updates a user. Names, canonical IDs, account IDs and email addresses are unique.
+
+    An update to an IAM user must be based on the latest change, so that it cannot undo that change.
     """
     existing = find_user(transaction, command.user.name)
     if command.must_be_new and existing is not None:
@@ -66,7 +67,7 @@ def put_user(command: PutUser, hlc: int, transaction: Transaction) -> Outcome:
 
 
 def delete_user(command: DeleteUser, hlc: int, transaction: Transaction) -> Outcome:
-    """Removes a user and all access keys, unless there are buckets left."""
+    """Deletes a user and the user's access keys, unless the user still owns buckets."""
     user = find_user(transaction, command.name)
     if user is None:
         return Rejected(NoSuchUser.code, details={"UserName": command.name})
@@ -83,7 +84,7 @@ def delete_user(command: DeleteUser, hlc: int, transaction: Transaction) -> Outc
 
 
 def remove_user(user: User, transaction: Transaction) -> list[str]:
-    """Removes a user and all access keys, and returns the keys."""
+    """Removes a user and the user's access keys, and returns the IDs of those keys."""
     removed: list[str] = []
     prefix = access_key_attribute(user.name)
     while rows := transaction.scan(
@@ -99,7 +100,7 @@ def remove_user(user: User, transaction: Transaction) -> list[str]:
 
 
 def put_access_key(command: PutAccessKey, hlc: int, transaction: Transaction) -> Outcome:
-    """Gives a user an access key with a new id."""
+    """Adds an access key to a user. The access key ID must be new."""
     access_key = msgspec.structs.replace(command.access_key, created_hlc=hlc)
     if find_user(transaction, access_key.user_name) is None:
         return Rejected(NoSuchUser.code, details={"UserName": access_key.user_name})
@@ -114,7 +115,7 @@ def put_access_key(command: PutAccessKey, hlc: int, transaction: Transaction) ->
 
 
 def delete_access_key(command: DeleteAccessKey, hlc: int, transaction: Transaction) -> Outcome:
-    """Takes an access key from its user."""
+    """Deletes a user's access key."""
     access_key = find_access_key(transaction, command.access_key_id)
     if access_key is None or access_key.user_name != command.user_name:
         return Rejected(NoSuchAccessKey.code, details={"AccessKeyId": command.access_key_id})
@@ -127,19 +128,20 @@ def delete_access_key(command: DeleteAccessKey, hlc: int, transaction: Transacti
 
 
 def changed_hlc_of(user: User) -> int:
-    """When a user below an account was last changed; 0 for a root."""
+    """Returns the timestamp of an IAM user's last change, or 0 for a root user."""
     return 0 if user.iam is None else user.iam.changed_hlc
 
 
 def name_below(account_id: str, name: str) -> str:
-    """The whole name of a user below an account: no root is called so, and no two by its letters
-    alone.
+    """Returns the qualified name of an IAM user.
+
+    The name cannot collide with a root user's name, and is case-insensitive.
     """
     return f"{account_id}/{name.lower()}"
 
 
 def attributes_of(user: User) -> list[tuple[str, str]]:
-    """The attributes by which a user is found besides the name."""
+    """Returns the attributes, other than the name, by which a user can be looked up."""
     attributes = [("canonical_id", user.canonical_id)]
     if user.email:
         attributes.append(("email", user.email.lower()))
@@ -149,6 +151,6 @@ def attributes_of(user: User) -> list[tuple[str, str]]:
 
 
 def delete_attributes(transaction: Transaction, user: User) -> None:
-    """Has a user be found by the name alone."""
+    """Removes a user's attribute rows, leaving only the lookup by name."""
     for attribute, value in attributes_of(user):
         transaction.delete(Table.USER_ATTRIBUTES, user_attribute_key(attribute, value))

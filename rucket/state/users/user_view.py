@@ -1,5 +1,5 @@
-"""Keeps the rows of USERS equal to the facts of their users (`rucket.state.users.user_facts`).
-Pure.
+"""Keeps the USERS rows consistent with the users' facts (`rucket.state.users.user_facts`). No
+I/O.
 """
 
 from __future__ import annotations
@@ -46,29 +46,31 @@ if TYPE_CHECKING:
 
 
 def find_user_by_id(snapshot: Snapshot, user_id: str) -> User | None:
-    """The user with this canonical id."""
+    """Looks up a user by canonical ID."""
     name = find_user_name(snapshot, "canonical_id", user_id)
     return None if name is None else find_user(snapshot, name)
 
 
 def deleted_hlc_of(snapshot: Snapshot, user_id: str) -> int:
-    """When a user with this id was last deleted, or 0."""
+    """Returns the timestamp at which a user with this ID was last deleted, or 0."""
     deletion = find_entity(snapshot, DELETION.key(user_id))
     return 0 if deletion is None else deletion.hlc
 
 
 def deletion_of(user_id: str, account_id: str, hlc: int) -> Entity:
-    """The fact that a user was deleted at `hlc`."""
+    """Builds the fact that a user was deleted at `hlc`."""
     return Entity(DELETION.key(user_id), DELETION.codec.encode(account_id), hlc)
 
 
 def is_converted(snapshot: Snapshot, user_id: str) -> bool:
-    """Whether facts describe the user, as opposed to a whole record only."""
+    """Returns whether the user is described by facts, as opposed to only a whole record."""
     return find_entity(snapshot, BASELINE.key(user_id)) is not None
 
 
 def convert_user(user_id: str, transaction: Transaction) -> bool:
-    """Infers the facts of a user that has only a whole record. Returns whether it had to."""
+    """Infers the facts of a user who has only a whole record. Returns whether that was
+    necessary.
+    """
     user = find_user_by_id(transaction, user_id)
     if user is None or is_converted(transaction, user_id):
         return False
@@ -89,7 +91,7 @@ def merge_facts(facts: Iterable[Entity], transaction: Transaction) -> list[Entit
 
 
 def _is_obsolete(snapshot: Snapshot, fact: Entity) -> bool:
-    """Whether another row supersedes a fact for good, so that the fact needs no row."""
+    """Returns whether another row permanently supersedes a fact, so that the fact needs no row."""
     user_id = fact.key.owner
     if fact.key.kind == DELETION.number:
         return False
@@ -101,14 +103,17 @@ def _is_obsolete(snapshot: Snapshot, fact: Entity) -> bool:
         if baseline is not None and fact.inferred_hlc < baseline.hlc:
             return True
     if fact.key.kind == INACTIVE_KEY.number:
-        # The key was deleted since. A new key may have been created with the same id.
+        # The key has since been deleted. A new key may have been created with the same ID.
         key = find_register(snapshot, Kind.ACCESS_KEY, fact.key.name)
         return key is not None and key.hlc > fact.newest_hlc and (key.is_removed or fact.hlc > 0)
     return False
 
 
 def is_deleted(user: User, transaction: Transaction) -> bool:
-    """Whether a deletion covers the user. If only its root user's does, records its own."""
+    """Returns whether a deletion covers the user.
+
+    If the root user of an IAM user was deleted, a deletion is recorded for the IAM user too.
+    """
     if user.iam is not None and (root_deleted_hlc := deleted_hlc_of(transaction, user.iam.root_id)):
         root_created_hlc = ROOT_CREATED.get(transaction, user.canonical_id) or user.created_hlc
         if root_created_hlc <= root_deleted_hlc:
@@ -145,7 +150,7 @@ def _remove(user: User, transaction: Transaction) -> None:
 
 
 def _remove_dependents(user_id: str, transaction: Transaction) -> None:
-    """Removes the keys and IAM users of a deleted user, even if the id is in use again."""
+    """Removes the keys and IAM users of a deleted user, even if the ID has been reused."""
     user, deleted_hlc = find_user_by_id(transaction, user_id), deleted_hlc_of(transaction, user_id)
     for access_key in [] if user is None else access_keys_of(user.name, transaction):
         if (access_key.user_created_hlc or access_key.created_hlc) <= deleted_hlc:
@@ -178,7 +183,7 @@ class UserView:
                 access_key = find_access_key(snapshot, name)
                 if access_key is None or access_key.user_name != user.name:
                     return Rejected(NoSuchAccessKey.code, details={"AccessKeyId": name})
-        # Merged policies may exceed the limit. It must remain possible to reduce them.
+        # Merged policies may exceed the limit, and it must remain possible to shrink them.
         if sum(sizes.values()) > max(POLICIES_SIZE_BYTES_MAX, size_before):
             message = (
                 f"The policies of a user have at most {POLICIES_SIZE_BYTES_MAX} bytes together."
@@ -215,7 +220,7 @@ class UserView:
 
 
 def user_row_problems(snapshot: Snapshot, user: User) -> list[str]:
-    """The facts that the row of a converted user contradicts."""
+    """Returns the differences between a converted user's row and the user's facts."""
     if not is_converted(snapshot, user.canonical_id):
         return []
     shown = facts_in(user)

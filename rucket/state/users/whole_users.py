@@ -1,13 +1,13 @@
-"""Translates between facts and the whole user records of cluster versions before 4. Pure.
+"""Translates between facts and the whole user records of cluster versions before 4. No I/O.
 
-Whole records come from rows that have not been converted, from backups, and from regions that have
-not finished their upgrade. A whole record has one timestamp. It does not say which field its
-writer changed, so its other fields may be stale.
+Whole records come from unconverted rows, from backups, and from regions that have not finalized
+their upgrade. A whole record has a single timestamp and does not indicate which field was changed,
+so its other fields may be stale.
 
 A fact that is inferred from a whole record therefore ranks below every explicit write that the
-record's writer had not seen. To know what the writer had seen, each record that is sent carries a
-*receipt* for every explicit write. Receipts are entries of `inactive_access_key_ids` that match no
-key. Earlier releases keep them through their own changes and never display them.
+record's writer had not seen. To track which writes the writer had seen, each outgoing record
+carries a *receipt* for every explicit write. Receipts are entries of `inactive_access_key_ids` that
+match no key. Earlier releases preserve them through their own changes and never display them.
 
 Root users have no such list. A whole record can disable any user, but it cannot enable a user that
 an explicit write has disabled.
@@ -45,11 +45,11 @@ _WITH_RECEIPTS: Final = frozenset(
     kind.number for kind in (PATH, INLINE_POLICY, ATTACHED_POLICY, INACTIVE_KEY)
 )
 _RECEIPT: Final = re.compile(r"seen/([0-9]{1,5})/([0-9]{1,20})/(.*)", re.DOTALL)
-"""The kind, timestamp and name of a fact. No access key id contains a slash."""
+"""Matches the kind, timestamp and name of a fact. No access key ID contains a slash."""
 
 
 def with_receipts(user: User, facts: Sequence[Entity]) -> User:
-    """The record to send to another region, which may keep whole records."""
+    """Adds receipts to a record for another region, which may store whole records."""
     if user.iam is None:
         return user
     receipts = [
@@ -63,7 +63,9 @@ def with_receipts(user: User, facts: Sequence[Entity]) -> User:
 
 
 def without_receipts(user: User) -> tuple[User, dict[EntityKey, int]]:
-    """The record without its receipts, and the timestamp of each write that its writer had seen."""
+    """Returns the record without receipts, and the timestamp of each write that its writer had
+    seen.
+    """
     if user.iam is None:
         return user, {}
     seen, key_ids = {}, []
@@ -78,7 +80,7 @@ def without_receipts(user: User) -> tuple[User, dict[EntityKey, int]]:
 
 
 def inferred_facts(snapshot: Snapshot, record: User, changed_hlc: int) -> list[Entity]:
-    """The facts to merge for a whole record. There are none if a newer record was merged before.
+    """Returns the facts to merge for a whole record, or none if a newer record was already merged.
 
     The record's baseline makes the facts of earlier records obsolete, so a fact that the record
     lacks needs no tombstone unless it was written explicitly.

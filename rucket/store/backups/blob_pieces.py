@@ -1,15 +1,15 @@
-"""Blobs in a backup: pieces, each a file that can be held in memory.
+"""Backup format for blobs. Each blob is split into pieces that are small enough to fit in memory.
 
 ::
 
-    blobs/SHARD/ID      first piece, written last: where it is, all are
-    blobs/SHARD/ID.N    further pieces, from 1 on
+    blobs/SHARD/ID      first piece, written last, so its presence implies a complete blob
+    blobs/SHARD/ID.N    further pieces, numbered from 1
 
     piece   magic "RKBP", format_version u16, zero u16, size_bytes u64 of the blob, data,
-            crc u32 over the name of the file and all before it
+            crc u32 over the file name and all preceding bytes
 
-All numbers are little-endian. SHARD is two hexadecimal digits of the id's CRC32C. As the check
-covers the name, a file in the place of another one is found out.
+All numbers are little-endian. SHARD is two hexadecimal digits of the CRC32C of the blob ID. The
+checksum covers the file name, so a misplaced file is detected.
 """
 
 from __future__ import annotations
@@ -47,13 +47,15 @@ def _name_of(blob_id: BlobId, number: int = 0) -> str:
 
 
 def blob_id_of_file(file_name: str) -> BlobId | None:
-    """The blob that a file name without folders stands for; None for any other name."""
+    """Parses the blob ID from the base name of a piece file. Returns None for any other name."""
     match = _FILE_NAME.fullmatch(file_name)
     return None if match is None else BlobId(bytes.fromhex(match[1]))
 
 
 def parse_piece_name(name: str) -> tuple[BlobId, int] | None:
-    """The blob and the piece number of a full name; None if a restore would not read the file."""
+    """Parses a full name into blob ID and piece number. Returns None if a restore ignores the
+    file.
+    """
     match = _FILE_NAME.fullmatch(name.rpartition("/")[2])
     if match is None:
         return None
@@ -66,18 +68,18 @@ def _piece_count(size_bytes: int) -> int:
 
 
 def encode_piece(name: str, blob_size_bytes: int, data: bytes) -> bytes:
-    """The content of a piece's file."""
+    """Encodes the contents of a piece file."""
     header = _HEADER.pack(_MAGIC, PIECE_FORMAT_VERSION, 0, blob_size_bytes)
     crc = crc32c(data, crc32c(header, crc32c(name.encode())))
     return b"".join((header, data, _CRC.pack(crc)))
 
 
 def decode_piece(name: str, content: bytes) -> tuple[int, bytes]:
-    """The size of the whole blob, and the data of a piece.
+    """Decodes a piece file into the size of the whole blob and the data of the piece.
 
     Raises:
-        CorruptionError: it isn't what was written.
-        UnknownFormatError: a newer Rucket wrote it.
+        CorruptionError: The piece is corrupt.
+        UnknownFormatError: The piece was written by a newer version of Rucket.
     """
     size_bytes = _read_header(name, content)
     if len(content) < _HEADER.size + _CRC.size:
@@ -98,10 +100,11 @@ def _read_header(name: str, content: bytes) -> int:
 
 
 def probe_blob(target: BackupTarget, blob_id: BlobId, listed_count: int = 0) -> int:
-    """Returns a blob's number of pieces if all of them exist, and otherwise 0.
+    """Returns the number of pieces of a blob if all pieces exist, and 0 otherwise.
 
     Args:
-        listed_count: how many leading pieces a listing has shown. The others are requested.
+        listed_count: Number of leading pieces that a listing has already confirmed. The remaining
+            pieces are requested individually.
     """
     name = _name_of(blob_id)
     try:
@@ -118,7 +121,7 @@ def put_blob(target: BackupTarget, blob_id: BlobId, reader: BlobReader) -> int:
     """Copies a blob one piece at a time, and returns the number of pieces. Durable on return.
 
     Raises:
-        CorruptionError, DeviceError: it can't be read.
+        CorruptionError, DeviceError: The blob cannot be read.
     """
     size_bytes = reader.size_bytes
     for number in reversed(range(_piece_count(size_bytes))):
@@ -130,10 +133,10 @@ def put_blob(target: BackupTarget, blob_id: BlobId, reader: BlobReader) -> int:
 
 
 def verify_backed_up_blob(target: BackupTarget, blob_id: BlobId) -> int:
-    """Reads all of a blob; returns its size.
+    """Reads and verifies a whole blob, and returns its size.
 
     Raises:
-        CorruptionError: it isn't what was written, or is missing.
+        CorruptionError: The blob is corrupt or missing.
     """
     size_bytes, first = _read_piece(target, blob_id, 0)
     found_bytes = len(first)
@@ -153,28 +156,28 @@ def _read_piece(target: BackupTarget, blob_id: BlobId, number: int) -> tuple[int
 
 
 class BackedUpBlobs:
-    """The blobs of a backup, to be read."""
+    """Read access to the blobs of a backup."""
 
     def __init__(self, target: BackupTarget) -> None:
         self._target = target
 
     def open(self, blob_id: BlobId) -> BackedUpBlob:
-        """A blob. Whether it is there, `read` says."""
+        """Returns a reader for a blob. A missing blob is not detected until `read` is called."""
         return BackedUpBlob(self._target, blob_id)
 
 
 class BackedUpBlob:
-    """A blob of a backup."""
+    """Reads a single blob from a backup."""
 
     def __init__(self, target: BackupTarget, blob_id: BlobId) -> None:
         self._target = target
         self._blob_id = blob_id
 
     def read(self, offset: int, size_bytes: int) -> bytes:
-        """Exactly so many bytes from `offset` on, verified.
+        """Reads and verifies exactly `size_bytes` bytes, starting at `offset`.
 
         Raises:
-            CorruptionError: they aren't what was written, or are missing.
+            CorruptionError: The data is corrupt or missing.
         """
         first, start = divmod(offset, PIECE_SIZE_BYTES)
         last = max(first, (offset + size_bytes - 1) // PIECE_SIZE_BYTES)
@@ -187,4 +190,4 @@ class BackedUpBlob:
         return found
 
     def close(self) -> None:
-        """Nothing is open."""
+        """Does nothing, because the reader holds no open files."""

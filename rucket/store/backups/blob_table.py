@@ -25,7 +25,7 @@ class BlobTable:
         return self.get(blob_id) is not None
 
     def get(self, blob_id: BlobId) -> int | None:
-        """The number of a blob, or None if the blob was not added."""
+        """Returns the number stored for a blob, or None if the blob was not added."""
         bucket = self._buckets.get(hash(blob_id) % _BUCKET_COUNT)
         if bucket is None:
             return None

@@ -1,4 +1,4 @@
-"""The `BackupTarget` port on a directory, such as a mounted file server."""
+"""Implements the `BackupTarget` port on a directory, such as a network mount."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ _SHARD: Final = re.compile("[0-9a-f]{2}")
 
 
 class DirectoryTarget:
-    """See `BackupTarget`.
+    """A `BackupTarget` that stores files in a directory.
 
     Args:
-        directory: made when something is written.
+        directory: The target directory, which is created on the first write.
     """
 
     def __init__(self, disk: Disk, directory: str) -> None:
@@ -34,7 +34,7 @@ class DirectoryTarget:
 
     @contextmanager
     def lock(self) -> Iterator[None]:
-        """See `BackupTarget.lock`. The kernel gives it up with the process."""
+        """See `BackupTarget.lock`. The kernel releases the lock when the process exits."""
         self._disk.make_directory(self._directory)
         path = self._path(_LOCK)
         with suppress(FileExistsError):

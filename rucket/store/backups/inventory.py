@@ -18,9 +18,9 @@ if TYPE_CHECKING:
 
 
 class Inventory:
-    """Lists a target's blobs; creating it blocks.
+    """An inventory of a target's blobs. The constructor blocks while it lists the target.
 
-    A listing is only evidence that a file exists. A file that it omits may still exist.
+    A listing only proves that a file exists. An omitted file may still exist.
     """
 
     def __init__(self, target: BackupTarget) -> None:
@@ -45,7 +45,7 @@ class Inventory:
                 self._counts.add(blob_id, count if is_whole else -count)
 
     def piece_count(self, blob_id: BlobId) -> int:
-        """How many consecutive pieces of a blob are listed, starting with the first."""
+        """Returns the number of consecutive listed pieces of a blob, starting with the first."""
         return abs(self._counts.get(blob_id) or 0)
 
     def is_whole(self, blob_id: BlobId) -> bool:

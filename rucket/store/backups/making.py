@@ -1,12 +1,12 @@
-"""Creating a backup of a cluster.
+"""Creates a backup of a cluster.
 
 ::
 
     unfinished/NAME ──> rows ──> blobs that the target lacks ──> confirmation ──> backups/NAME
 
-What to copy is decided by what the target holds, never by an earlier manifest. A backup therefore
-replaces files that the target has lost, and continues the work of an interrupted backup. The
-unfinished manifest comes first, so that expiry can find every file of an interrupted backup.
+The contents of the target determine which files are copied. Earlier manifests are not consulted. A
+backup therefore replaces files that the target has lost, and resumes an interrupted backup. The
+unfinished manifest is written first, so that expiry can find every file of an interrupted backup.
 """
 
 from __future__ import annotations
@@ -47,12 +47,12 @@ _BLOBS_PER_STEP: Final = 500
 
 @dataclass(frozen=True, slots=True)
 class BackupPorts:
-    """The ports of a backup.
+    """The dependencies of a backup run.
 
     Attributes:
-        tasks: with threads of its own, for copying may take long.
-        blobs: of the whole cluster.
-        wait_s: how long to wait before so many bytes are copied.
+        tasks: Task runner with dedicated threads, because copying can take a long time.
+        blobs: Source of the blobs of the whole cluster.
+        wait_s: Rate limiter that returns the delay before copying a given number of bytes.
     """
 
     target: BackupTarget
@@ -113,12 +113,15 @@ async def make_backup(
 
 
 def complete_backups(target: BackupTarget) -> list[str]:
-    """The names of all complete backups, oldest first."""
+    """Returns the names of all complete backups, oldest first."""
     return target.list_names(COMPLETE)
 
 
 def _refuse_other_store(target: BackupTarget, store: str) -> None:
-    """The newest readable manifest decides. A damaged manifest must not prevent new backups."""
+    """Raises if the newest readable manifest belongs to a different store.
+
+    Damaged manifests are skipped, because they must not prevent new backups.
+    """
     for name in reversed(complete_backups(target)):
         with suppress(CorruptionError, FileNotFoundError):
             if read_backup(target, name).store != store:

@@ -1,14 +1,14 @@
-"""The files of a backup of a cluster.
+"""File layout and manifest of a cluster backup.
 
 ::
 
-    backups/NAME        manifest, written last: a backup without it is none
-    unfinished/NAME     manifest of a backup that is being made, or removed
-    rows/SHA256         rows of the index, as `rucket.store.backups.row_chunks` cuts them
-    blobs/…             blobs in pieces: `rucket.store.backups.blob_pieces`
+    backups/NAME        manifest, written last to mark the backup as complete
+    unfinished/NAME     manifest of a backup that is being created or removed
+    rows/SHA256         index rows, chunked by `rucket.store.backups.row_chunks`
+    blobs/…             blobs, split by `rucket.store.backups.blob_pieces`
 
-Rows and blobs never change under their names, so that backups share those that haven't changed in
-between. A name is the time, and orders them.
+Row and blob files are immutable, so consecutive backups share unchanged files. NAME is the creation
+time, so names sort chronologically.
 """
 
 from __future__ import annotations
@@ -34,10 +34,10 @@ _MS_PER_S: Final = 1000
 
 @dataclass(frozen=True, slots=True)
 class RowChunk:
-    """A run of rows of one table.
+    """A chunk of consecutive rows from a single table.
 
     Attributes:
-        digest: SHA-256 of the rows, hexadecimal: the name of its file.
+        digest: Hexadecimal SHA-256 of the rows, which is also the name of the chunk file.
     """
 
     table: int
@@ -47,17 +47,18 @@ class RowChunk:
 
 @dataclass(frozen=True, slots=True)
 class ClusterBackup:
-    """A manifest.
+    """The manifest of a cluster backup.
 
     Attributes:
-        created_ms: the moment it shows, milliseconds since the Unix epoch.
-        store: the id of its store (`store_id`).
-        position: the newest command of the log that it shows.
-        chunks: all rows, in the order of tables and keys.
-        sealing_key: that secret access keys are encrypted under, hexadecimal; empty where it is in
-            the configuration.
-        missing_blobs: ids of blobs that couldn't be read.
-        blob_count, blob_bytes: of the blobs copied for this backup; the others were there.
+        created_ms: Time of the snapshot, in milliseconds since the Unix epoch.
+        store: ID of the store that was backed up (`store_id`).
+        position: Sequence number of the newest command that the backup includes.
+        chunks: All rows, ordered by table and key.
+        sealing_key: Hexadecimal key that encrypts the secret access keys. Empty if the key is set
+            in the configuration.
+        missing_blobs: IDs of the blobs that could not be read.
+        blob_count, blob_bytes: Number and size of the blobs that this backup copied. Blobs that the
+            target already had are not counted.
     """
 
     name: str
@@ -71,18 +72,20 @@ class ClusterBackup:
     blob_bytes: int = 0
 
     def chunks_of(self, table: Table) -> tuple[RowChunk, ...]:
-        """The chunks of one table."""
+        """Returns the chunks that belong to `table`."""
         return tuple(chunk for chunk in self.chunks if chunk.table == table)
 
 
 def name_at(created_ms: int) -> str:
-    """The name of a backup of that time."""
+    """Returns the name of a backup created at the given time."""
     seconds, millis = divmod(created_ms, _MS_PER_S)
     return time.strftime("%Y%m%dT%H%M%S", time.gmtime(seconds)) + f".{millis:03}Z"
 
 
 def time_of(name: str) -> int:
-    """The time that a name says, milliseconds since the Unix epoch; 0 for one that says none."""
+    """Parses a backup name into milliseconds since the Unix epoch. Returns 0 for an invalid
+    name.
+    """
     try:
         return round(datetime.strptime(name, "%Y%m%dT%H%M%S.%f%z").timestamp() * _MS_PER_S)
     except ValueError:
@@ -105,11 +108,11 @@ CLUSTER_BACKUP: Final = DocumentFormat(
 
 
 def read_backup(target: BackupTarget, name: str, folder: str = COMPLETE) -> ClusterBackup:
-    """A manifest by the name of its backup.
+    """Reads the manifest of the named backup.
 
     Raises:
-        FileNotFoundError: there is none.
-        CorruptionError, UnknownFormatError: it isn't what was written.
+        FileNotFoundError: The backup does not exist.
+        CorruptionError, UnknownFormatError: The manifest is corrupt or has an unknown format.
     """
     path = f"{folder}/{name}"
     backup = CLUSTER_BACKUP.decode(target.read(path), path)
@@ -121,5 +124,5 @@ def read_backup(target: BackupTarget, name: str, folder: str = COMPLETE) -> Clus
 def write_backup_manifest(
     target: BackupTarget, backup: ClusterBackup, folder: str = COMPLETE
 ) -> None:
-    """Writes a manifest; durable on return."""
+    """Writes a manifest. Durable on return."""
     target.write(f"{folder}/{backup.name}", CLUSTER_BACKUP.encode(backup))

@@ -1,12 +1,12 @@
-"""Rows of the index in a backup, cut where their keys say, and named by their content.
+"""Content-defined chunking of index rows for backups.
 
-So a row that changes gives one chunk another name, and its neighbours stay the same, so that the
-next backup finds them there.
+Chunk boundaries depend on the row keys, and chunks are named by their content. A changed row
+therefore changes only its own chunk, and the next backup reuses the neighbouring chunks.
 
 ::
 
-    rows/SHA256     zlib of a frame of rows (`rucket.store.checkpoints.checkpoint_format`), chained
-                    to nothing; the name is the SHA-256 of the frame
+    rows/SHA256     an unchained, zlib-compressed frame of rows, named by the SHA-256 of the frame
+                    (see `rucket.store.checkpoints.checkpoint_format`)
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ _LEFT_OUT: Final = frozenset(
         Table.STREAMS,
     }
 )
-"""Tables that backups leave out: a store's own state, and work under way."""
+"""Tables excluded from backups, because they hold store-specific state or work in progress."""
 
 _SIZE_BYTES_MIN: Final = 1024 * 1024
 _SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
@@ -56,7 +56,7 @@ _CUT_ONE_IN: Final = 64
 
 
 def cut_rows(batches: Iterable[list[TableRow]]) -> Iterator[list[TableRow]]:
-    """Rows that belong into a backup, in chunks of one table each."""
+    """Yields the rows to back up, in chunks that never span tables."""
     rows: list[TableRow] = []
     size_bytes = 0
     for batch in batches:
@@ -77,23 +77,23 @@ def cut_rows(batches: Iterable[list[TableRow]]) -> Iterator[list[TableRow]]:
 
 
 def describe_chunk(rows: list[TableRow]) -> RowChunk:
-    """The entry of a chunk in the manifest."""
+    """Returns the manifest entry for a chunk."""
     frame, _ = encode_frame(rows, 0)
     return RowChunk(int(rows[0][0]), hashlib.sha256(frame).hexdigest(), len(rows))
 
 
 def encode_chunk(rows: list[TableRow]) -> bytes:
-    """The content of a chunk's file."""
+    """Encodes the contents of a chunk file."""
     frame, _ = encode_frame(rows, 0)
     return zlib.compress(frame, 1)
 
 
 def read_chunk(target: BackupTarget, chunk: RowChunk) -> list[TableRow]:
-    """The rows of a chunk.
+    """Reads the rows of a chunk.
 
     Raises:
-        CorruptionError: they aren't what was written, or are missing.
-        UnknownFormatError: a newer Rucket wrote them.
+        CorruptionError: The chunk is corrupt or missing.
+        UnknownFormatError: The chunk was written by a newer version of Rucket.
     """
     name = f"{ROWS}/{chunk.digest}"
     frame = read_frame(target, chunk)

@@ -1,4 +1,4 @@
-"""Reading backups of a cluster to their last byte."""
+"""Verifies a cluster backup by reading all of its data."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 def damages_of(
     target: BackupTarget, backup: ClusterBackup, progress: Callable[[str, int, int | None], None]
 ) -> Iterator[tuple[str, str]]:
-    """The files of a backup that are missing or aren't what was written, each with why. Blocks."""
+    """Yields each missing or corrupt file of a backup, with the reason. Blocks."""
     is_whole = True
     for done, chunk in enumerate(backup.chunks, start=1):
         try:
@@ -29,7 +29,7 @@ def damages_of(
             yield f"rows/{chunk.digest}", str(error)
         progress("rows", done, len(backup.chunks))
     if not is_whole:
-        return  # which blobs it needs isn't known
+        return  # Without all rows, the referenced blobs are unknown.
     for done, blob_id in enumerate(blobs_named_by(target, backup), start=1):
         try:
             verify_backed_up_blob(target, blob_id)

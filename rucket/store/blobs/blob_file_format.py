@@ -1,4 +1,4 @@
-r"""The bytes of a blob file. Pure: no files.
+r"""Binary format of a blob file. This module performs no I/O.
 
     data             all the bytes of the blob
     checks           a CRC32C, u32, for each block of `BLOCK_SIZE_BYTES` of the data
@@ -6,8 +6,8 @@ r"""The bytes of a blob file. Pure: no files.
                      data_size u64, blob id (16 bytes), crc u32 over the checks,
                      crc u32 over the footer before it
 
-All numbers are little-endian. The checks stand behind the data, so that a blob is written in one
-pass and its data begins at byte 0.
+All numbers are little-endian. The checksums follow the data, so a blob can be written in a single
+pass and its data starts at byte 0.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ FOOTER_SIZE_BYTES = _FOOTER.size + _CRC.size
 
 @dataclass(frozen=True, slots=True)
 class Footer:
-    """The last bytes of a blob file."""
+    """The footer at the end of a blob file."""
 
     block_size_bytes: int
     data_size_bytes: int
@@ -40,17 +40,17 @@ class Footer:
 
     @property
     def block_count(self) -> int:
-        """How many blocks the data has; the last one may be short."""
+        """The number of data blocks. The last block may be short."""
         return -(-self.data_size_bytes // self.block_size_bytes)
 
     @property
     def file_size_bytes(self) -> int:
-        """How large the whole file is."""
+        """The size of the whole file."""
         return self.data_size_bytes + self.block_count * CHECK_SIZE_BYTES + FOOTER_SIZE_BYTES
 
 
 def encode_tail(blob_id: bytes, data_size_bytes: int, checks: list[int]) -> bytes:
-    """Checks and footer."""
+    """Encodes the block checksums and the footer."""
     table = struct.pack(f"<{len(checks)}I", *checks)
     footer = _FOOTER.pack(
         _MAGIC, BLOB_FORMAT_VERSION, 0, BLOCK_SIZE_BYTES, data_size_bytes, blob_id, crc32c(table)
@@ -59,11 +59,11 @@ def encode_tail(blob_id: bytes, data_size_bytes: int, checks: list[int]) -> byte
 
 
 def decode_footer(data: bytes, name: str) -> Footer:
-    """The footer that `data` ends with.
+    """Decodes the footer at the end of `data`.
 
     Raises:
-        UnknownFormatError: a newer Rucket wrote it.
-        CorruptionError: it isn't what was written.
+        UnknownFormatError: The file was written by a newer version of Rucket.
+        CorruptionError: The footer is corrupt.
     """
     packed = data[-FOOTER_SIZE_BYTES:]
     if len(packed) < FOOTER_SIZE_BYTES or not packed.startswith(_MAGIC):
@@ -79,10 +79,10 @@ def decode_footer(data: bytes, name: str) -> Footer:
 
 
 def decode_checks(data: bytes, footer: Footer, name: str) -> tuple[int, ...]:
-    """The CRC32C of each block.
+    """Decodes the CRC32C of each block.
 
     Raises:
-        CorruptionError: they aren't what was written.
+        CorruptionError: The checksum table is corrupt.
     """
     if len(data) != footer.block_count * CHECK_SIZE_BYTES or crc32c(data) != footer.checks_crc:
         raise CorruptionError(name, "the check of its block checks doesn't fit")

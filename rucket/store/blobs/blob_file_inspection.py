@@ -1,4 +1,4 @@
-"""Taking a blob file apart, block by block, without stopping at the first damage. Blocks."""
+"""Inspects a blob file block by block and reports all damage. All calls block."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ if TYPE_CHECKING:
 
 @dataclass(slots=True)
 class BlobInspection:
-    """A blob file.
+    """The result of inspecting a blob file.
 
     Attributes:
-        footer: None if it can't be read.
-        damage: other than of blocks; empty if there is none.
-        damaged_blocks: numbers of the blocks whose checks don't fit.
+        footer: The decoded footer, or None if it is unreadable.
+        damage: Description of any damage outside the data blocks, or an empty string.
+        damaged_blocks: Numbers of the blocks with a checksum mismatch.
     """
 
     path: str
@@ -38,16 +38,16 @@ class BlobInspection:
 
     @property
     def is_whole(self) -> bool:
-        """Whether it is what was written."""
+        """Whether the file is intact."""
         return not self.damage and not self.damaged_blocks
 
 
 def inspect_blob(disk: Disk, path: str) -> BlobInspection:
-    """Reads a blob file to its end.
+    """Reads a whole blob file and records any damage.
 
     Raises:
-        FileNotFoundError: there is none.
-        DeviceError: it can't be read.
+        FileNotFoundError: The file does not exist.
+        DeviceError: The file cannot be read.
     """
     with closing(disk.open(path)) as file:
         found = BlobInspection(path, file.size_bytes())

@@ -1,18 +1,18 @@
-"""Blob ids, which have the place where the blob was first written on this node. Pure: no files.
+"""Blob IDs, which encode the location where a blob was first written. No I/O.
 
 ::
 
-    byte 0          kind: 0xB1 a file of its own, 0xB2 packed in a segment, 0xB3 in fragments, of
-                    which each node of a cluster has one, as a file under this id
-    byte 1          number of the device
+    byte 0          kind: 0xB1 separate file, 0xB2 packed in a segment, 0xB3 erasure-coded (each
+                    holder stores its fragment as a file under this ID)
+    byte 1          device number
     file            bytes 2..11 random
-    fragments       bytes 2..9 random, byte 10 number of data fragments, byte 11 of parity ones
-    packed          bytes 2..7 id of the segment, bytes 8..11 place of the record in it, in units
-                    of 4 KiB (u32, big-endian)
+    erasure-coded   bytes 2..9 random, byte 10 data fragment count, byte 11 parity fragment count
+    packed          bytes 2..7 segment ID, bytes 8..11 record offset in units of 4 KiB
+                    (u32, big-endian)
     bytes 12..15    CRC32C of bytes 0..11 (big-endian)
 
-Names stay names: the place in an id is a hint, which spares the usual read a look into a map. Blobs
-that were moved since are found otherwise.
+An ID never changes. The location in the ID is only a hint that saves most reads a map lookup. A
+blob that has moved is found through a relocation map or on another device.
 """
 
 from __future__ import annotations
@@ -37,7 +37,9 @@ SEGMENT_ID_SIZE_BYTES: Final = 6
 RECORD_ALIGNMENT_BYTES: Final = 4096
 
 _DRAWS_MAX: Final = 1000
-"""A node that is to leave keeps no blobs; blobs that it writes all the same are moved."""
+"""Limits the draws, because a node that is leaving the cluster is never chosen as a holder. Blobs
+that such a node still writes are moved later.
+"""
 
 _REMEMBERED_BIRTHS_MAX: Final = 4096
 _CHECKED_SIZE_BYTES: Final = 12
@@ -49,7 +51,7 @@ _PACKED: Final = struct.Struct(">BB6sI")
 
 @enum.unique
 class BlobKind(enum.IntEnum):
-    """How a blob was first written. The numbers are on disk: never reuse one."""
+    """How a blob was first written. The values are stored on disk and must never be reused."""
 
     FILE = 0xB1
     PACKED = 0xB2
@@ -60,17 +62,17 @@ _KINDS: Final = frozenset(BlobKind)
 
 
 class FileBirth(msgspec.Struct, frozen=True):
-    """A blob that was first written as a file of its own."""
+    """The original location of a blob that was written as a separate file."""
 
     device_number: int
 
 
 class PackedBirth(msgspec.Struct, frozen=True):
-    """A blob that was first written as a record of a segment.
+    """The original location of a blob that was written as a record in a segment.
 
     Attributes:
-        segment_id: 6 bytes.
-        offset_bytes: of the record, a multiple of `RECORD_ALIGNMENT_BYTES`.
+        segment_id: The 6-byte segment ID.
+        offset_bytes: Offset of the record, a multiple of `RECORD_ALIGNMENT_BYTES`.
     """
 
     device_number: int
@@ -84,8 +86,10 @@ Birth = FileBirth | PackedBirth
 def draw_token(
     random: Random, size_bytes: int, is_kept_here: Callable[[bytes], bool] | None = None
 ) -> bytes:
-    """The random bytes of a blob id. In a cluster they choose the nodes that keep the blob: they
-    are drawn until `is_kept_here` says that this node is one of them.
+    """Generates the random part of a blob ID.
+
+    In a cluster, these bytes determine which nodes store the blob. They are redrawn until
+    `is_kept_here` confirms that the local node is among those nodes.
     """
     token = random.token_bytes(size_bytes)
     if is_kept_here is not None:
@@ -99,7 +103,7 @@ def draw_token(
 def new_file_blob_id(
     device_number: int, random: Random, is_kept_here: Callable[[bytes], bool] | None = None
 ) -> BlobId:
-    """An id for a blob that becomes a file on a device."""
+    """Generates an ID for a blob that is stored as a separate file."""
     token = draw_token(random, _FILE_TOKEN_SIZE_BYTES, is_kept_here)
     return _checked(bytes([BlobKind.FILE, device_number]) + token)
 
@@ -107,23 +111,23 @@ def new_file_blob_id(
 def new_coded_blob_id(
     device_number: int, data_count: int, parity_count: int, random: Random
 ) -> BlobId:
-    """An id for a blob in fragments. Nodes that have a device of this number use it."""
+    """Generates an ID for an erasure-coded blob. Holders use device `device_number` if they have
+    it.
+    """
     token = random.token_bytes(_CODED_TOKEN_SIZE_BYTES)
     head = bytes([BlobKind.CODED, device_number])
     return _checked(head + token + bytes([data_count, parity_count]))
 
 
 def coding_of(blob_id: bytes) -> tuple[int, int] | None:
-    """How many fragments have the bytes of a blob, and how many there are besides; None for one
-    that isn't in fragments.
-    """
+    """Returns the data and parity fragment counts, or None if the blob is not erasure-coded."""
     if blob_id[0] != BlobKind.CODED or birth_of(blob_id) is None:
         return None
     return blob_id[10], blob_id[11]
 
 
 def packed_blob_id(birth: PackedBirth) -> BlobId:
-    """The id of the blob whose record stands there: a place is given out once."""
+    """Returns the ID of the blob at a record location. Locations are never reused."""
     assert len(birth.segment_id) == SEGMENT_ID_SIZE_BYTES
     assert birth.offset_bytes % RECORD_ALIGNMENT_BYTES == 0
     place = birth.offset_bytes // RECORD_ALIGNMENT_BYTES
@@ -131,13 +135,13 @@ def packed_blob_id(birth: PackedBirth) -> BlobId:
 
 
 def packed_id_prefix(device_number: int, segment_id: bytes) -> bytes:
-    """The beginning of the ids of all blobs whose records were first written in a segment."""
+    """Returns the ID prefix shared by all blobs that were first written to a segment."""
     return bytes([BlobKind.PACKED, device_number]) + segment_id
 
 
 @lru_cache(maxsize=_REMEMBERED_BIRTHS_MAX)
 def birth_of(blob_id: bytes) -> Birth | None:
-    """The place where a blob was first written; None if `blob_id` isn't valid."""
+    """Returns the location where a blob was first written, or None if `blob_id` is invalid."""
     kind = blob_id[0]
     if kind not in _KINDS or len(blob_id) != ID_SIZE_BYTES:
         return None

@@ -1,5 +1,7 @@
-"""Writing copies of small blobs together: a file each, whose names are made durable together, since
-blobs that were packed side by side share a directory.
+"""Writes replicas of small blobs in a batch.
+
+Each replica is a separate file. Blobs that were packed side by side share a directory, so a single
+directory sync covers many replicas.
 """
 
 from __future__ import annotations
@@ -15,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def write_copies(disk: Disk, files: FileBlobs, copies: Sequence[tuple[BlobId, Buffer]]) -> None:
-    """Writes blobs that another node has under these ids; they are durable on return.
+    """Writes replicas of another node's blobs under the given IDs. Durable on return.
 
     Raises:
         StorageFullError, DeviceError: a blob cannot be written. Some may be stored by then.
@@ -23,7 +25,7 @@ def write_copies(disk: Disk, files: FileBlobs, copies: Sequence[tuple[BlobId, Bu
     writers: list[FileBlobWriter] = []
     try:
         for blob_id, data in copies:
-            writer = files.take_copy(blob_id, None)  # one write needs no room reserved before
+            writer = files.take_copy(blob_id, None)  # A single write needs no preallocation.
             writers.append(writer)
             writer.write(data)
             writer.complete()

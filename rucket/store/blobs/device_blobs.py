@@ -1,7 +1,9 @@
-"""The blobs of one device: small ones packed, others in files. The `Blobs` port.
+"""Implements the `Blobs` port for a single device. Small blobs are packed, and large blobs are
+files.
 
-An id tells which of the two a blob was written as. A packed one that isn't found is looked for as a
-file: it may be of format 1 and only look newer, or have been taken out of a segment.
+The blob ID records how the blob was written. If a packed blob is not found, the lookup falls back
+to a file. The blob may have been extracted from its segment, or may have a format 1 ID that only
+resembles a packed ID.
 """
 
 from __future__ import annotations
@@ -29,12 +31,12 @@ if TYPE_CHECKING:
 
 
 class DeviceBlobs(BlobsOfDevice):
-    """Both kinds together. All calls block.
+    """Combines the file blobs and packed blobs of a device. All calls block.
 
     Args:
-        files, packed: of the same device.
-        packed_size_bytes_max: blobs of up to this size are packed, where it is known beforehand.
-        late: syncs both; None: they are synced at once.
+        files, packed: The two blob stores, which must be on the same device.
+        packed_size_bytes_max: Blobs up to this size are packed if their size is known in advance.
+        late: Performs deferred syncs for both stores. If None, blobs are synced immediately.
     """
 
     def __init__(
@@ -50,7 +52,7 @@ class DeviceBlobs(BlobsOfDevice):
         self._packed_size_bytes_max = packed_size_bytes_max
 
     def prepare(self) -> None:
-        """Makes the directories."""
+        """Creates the directories."""
         self.files.prepare()
         self.packed.prepare()
 
@@ -83,14 +85,16 @@ class DeviceBlobs(BlobsOfDevice):
         bodies: Sequence[Buffer],
         named: Callable[[list[BlobId]], None] | None = None,
     ) -> list[BlobId]:
-        """Together where all of them are packed. `named`: see `AdoptingBlobs.store_all`."""
+        """Stores the blobs in a single write if all can be packed. See
+        `AdoptingBlobs.store_all`.
+        """
         if max(map(len, bodies)) > self._packed_size_bytes_max:
             return self.files.store_all(storage_class, bodies, named)
         return self.packed.store_all(bodies, named)
 
     def adopt(self, blob_id: BlobId, size_bytes: int) -> BlobWriter:
-        """See `FileBlobs.adopt`. Packed or not before, it is a file here: the id of a packed one
-        says where in which segment it was born.
+        """See `FileBlobs.adopt`. An adopted blob is always stored as a file, because the ID of a
+        packed blob refers to an offset in its original segment.
         """
         return self.files.adopt(blob_id, size_bytes)
 

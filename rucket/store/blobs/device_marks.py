@@ -1,13 +1,14 @@
-"""Marks of failed and lost devices, which all processes of a node see at once: a file for each,
-which a stat finds.
+"""State flags for failed and lost devices, shared by all processes of a node.
+
+Each flag is a file, so a single `stat` call checks it.
 
 ::
 
-    run/devices/N.failed    device N takes no blobs; its own are still read
+    run/devices/N.failed    device N accepts no new blobs, but is still read
     run/devices/N.lost      device N could not be found
 
-A mark is put up by the process that met the trouble, and stays until the next start of the server,
-which looks at the device again. It needn't survive a power cut, since that is followed by a start.
+The process that encounters the error sets the flag. The flag remains until the next server start,
+which checks the device again. Flags need not survive a power failure, because a restart follows.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ _logger = logging.getLogger(__name__)
 
 @enum.unique
 class Mark(enum.StrEnum):
-    """The kinds of marks. The values are the ends of names of files."""
+    """The kinds of device flag. The values are used as file name suffixes."""
 
     FAILED = "failed"
     LOST = "lost"
@@ -41,22 +42,22 @@ _CONSEQUENCES = {
 
 
 class DeviceMarks:
-    """The marks of a node. All calls block.
+    """The device flags of a node. All calls block.
 
     Args:
-        directory: made when it is needed.
-        is_reader: writes no files: its marks are for itself.
+        directory: Directory of the flag files, created on demand.
+        is_reader: If true, no files are written and new flags are visible only to this instance.
     """
 
     def __init__(self, disk: Disk, directory: str, *, is_reader: bool = False) -> None:
         self._disk = disk
         self._is_reader = is_reader
         self._directory = directory
-        # For when even a mark can't be written: the process that knows at least obeys.
+        # If the flag file cannot be written, at least this process still honours the flag.
         self._known_here: set[tuple[int, Mark]] = set()
 
     def has(self, number: int, mark: Mark) -> bool:
-        """Whether a device has a mark. As cheap as a look at one name."""
+        """Returns whether a device has a flag. Costs at most a single `stat` call."""
         if (number, mark) in self._known_here:
             return True
         try:
@@ -66,7 +67,7 @@ class DeviceMarks:
         return True
 
     def put_up(self, number: int, mark: Mark, place: str, reason: str) -> None:
-        """Marks a device, and logs it if it wasn't marked before."""
+        """Sets a flag on a device, and logs an error unless the flag was already set."""
         if self.has(number, mark):
             return
         self._known_here.add((number, mark))
@@ -79,7 +80,7 @@ class DeviceMarks:
                 file.write_at(0, [reason.encode(errors="replace")])
                 file.link(self._path(number, mark))
             except FileExistsError:
-                return  # another process met the same trouble at the same moment
+                return  # Another process set the same flag concurrently.
             finally:
                 file.close()
         _logger.error(
@@ -87,7 +88,7 @@ class DeviceMarks:
         )
 
     def take_down_all(self) -> None:
-        """Removes all marks: a server starts."""
+        """Clears all flags. Called at server startup."""
         self._known_here.clear()
         with contextlib.suppress(FileNotFoundError):
             for name in self._disk.list_directory(self._directory):

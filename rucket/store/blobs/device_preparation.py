@@ -1,36 +1,37 @@
-"""Preparation of the devices of a node at its start, before anything runs.
+"""Checks and prepares the devices of a node at startup, before any other work begins.
 
-Every directory that the configuration names has to have an identity, so that an empty mount point
-is never taken for a device and a device of another node never for ours. The identity decides:
+Every configured directory must have an identity file. This prevents Rucket from mistaking an empty
+mount point or another node's device for one of its own devices:
 
-    device.json                 known here        what happens
-    ours, known number          -                 it is taken, wherever it is mounted now
-    ours, number not given yet  -                 taken if it is empty, as a start ended before it
-                                                  was noted; else refused: the registry was restored
-    another node's, or a        -                 refused
-    number that another has
-    absent                      at this path      lost: not mounted; the server starts without it
-    absent                      no                a new device, if it is empty; else refused
-    can't be read               at this path      lost
-    can't be read               no                refused
+    device.json                  in the registry   result
+    this node's, known number    -                 accepted, wherever it is now mounted
+    this node's, unknown number  -                 accepted if empty (an earlier start stopped
+                                                   before registering it), otherwise refused
+                                                   (the registry was restored from a backup)
+    another node's, or a number  -                 refused
+    used by another device
+    absent                       at this path      lost (not mounted), the server starts without it
+    absent                       no                a new device if empty, otherwise refused
+    unreadable                   at this path      lost
+    unreadable                   no                refused
 
-All devices are looked at before anything is written: a start that is refused leaves them as they
-were. Without any device that is there, a server doesn't start; with one, it starts, and the log
-names the lost ones: the other devices' blobs are worth more than an outage. A device that is taken
-has to show that it can be written: a probe is written and synced. A device that can't be written is
-only read. Device 0 is the directory in the data directory, if there ever was one.
+All devices are checked before anything is written, so a refused start leaves them unchanged. The
+server needs at least one device to start. It logs lost devices and continues without them, because
+serving the remaining blobs is better than an outage. Each accepted device is tested by writing and
+syncing a probe file. A device that fails the test is used read-only. Device 0 is the blob directory
+inside the data directory, if that directory was ever used.
 
-The registry also has the use of each device (`DeviceUse`), from the configuration:
+The registry also records the state of each device (`DeviceUse`), derived from the configuration:
 
-    named          it was              it is
-    in use         anything            in use
-    to be drained  drained             drained
-    to be drained  anything else       draining, and its blobs may be on others for ever
-    not            drained, removed    removed: it isn't looked at any more; its number stays taken
-    not            in use, draining    the same as before: it holds blobs, which are read
+    configured as   previous state      new state
+    in use          any                 in use
+    draining        drained             drained
+    draining        any other           draining (its blobs may be on any device from now on)
+    not listed      drained, removed    removed (no longer checked, its number stays reserved)
+    not listed      in use, draining    unchanged (it holds blobs, which are still read)
 
-A lost device that was forgotten is removed as well. If it comes back and is named again, it is the
-same device as before.
+A lost device that an operator has forgotten also counts as removed. If that device returns and is
+configured again, it keeps its previous identity.
 """
 
 from __future__ import annotations
@@ -74,12 +75,12 @@ _logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class DevicePlaces:
-    """The paths of the files about devices.
+    """Paths of the device metadata files.
 
     Attributes:
-        root: the data directory; paths in the registry are relative to it.
-        registry: the file that says which devices there are.
-        marks: a directory, see `DeviceMarks`.
+        root: The data directory. Paths in the registry are relative to this directory.
+        registry: The file that lists the node's devices.
+        marks: The directory of device state flags. See `DeviceMarks`.
     """
 
     root: str
@@ -94,10 +95,10 @@ class DevicePlaces:
 
 @dataclass(frozen=True, slots=True)
 class NodeOfDevices:
-    """The owner of the devices.
+    """The node that owns the devices.
 
     Attributes:
-        make_directories: makes the directories of blobs on a device. Blocks.
+        make_directories: Creates the blob directories on a device. Blocks.
     """
 
     node_id: str
@@ -105,11 +106,12 @@ class NodeOfDevices:
 
 
 def read_registry(disk: Disk, places: DevicePlaces) -> tuple[KnownDevice, ...]:
-    """The devices that a node has had, by number, with whole paths, including removed ones. A data
-    directory that was restored, and not started yet, has device 0 alone.
+    """Returns all devices that the node has ever had, ordered by number and with full paths.
+
+    Removed devices are included. A restored data directory has only device 0 until its first start.
 
     Raises:
-        CorruptionError, UnknownFormatError: it isn't what was written.
+        CorruptionError, UnknownFormatError: The registry is corrupt or has an unknown format.
     """
     try:
         known = DEVICE_REGISTRY.read(disk, places.registry)
@@ -125,17 +127,19 @@ def _write_registry(disk: Disk, places: DevicePlaces, devices: Sequence[KnownDev
 
 
 def note_drained(disk: Disk, places: DevicePlaces, number: int) -> None:
-    """Notes that a device that is being drained has no blobs any more. Durable on return.
+    """Records that a draining device is now empty. Durable on return.
 
     Raises:
-        StorageFullError, DeviceError: it can't be noted now.
+        StorageFullError, DeviceError: The registry cannot be updated at the moment.
     """
     _note(disk, places, number, lambda device: replace(device, use=DeviceUse.DRAINED))
 
 
 def note_forgotten(disk: Disk, places: DevicePlaces, number: int) -> None:
-    """Notes that a lost device won't come back. Copies that other nodes have of its blobs may go to
-    any device from the next start on. Durable on return; raises as `note_drained`.
+    """Records that a lost device is permanently gone. Durable on return.
+
+    After the next start, replicas of the device's blobs from other nodes may be stored on any
+    device. Raises the same errors as `note_drained`.
     """
     _note(
         disk,
@@ -148,7 +152,7 @@ def note_forgotten(disk: Disk, places: DevicePlaces, number: int) -> None:
 def _note(
     disk: Disk, places: DevicePlaces, number: int, change: Callable[[KnownDevice], KnownDevice]
 ) -> None:
-    """Changes the entry of a device while a server runs, each process in its turn."""
+    """Updates the registry entry of a device at runtime, under a lock shared between processes."""
     path = posixpath.join(places.marks, _LOCK_NAME)
     disk.make_directory(places.marks)
     try:
@@ -166,12 +170,12 @@ def _note(
 
 
 def read_identity(disk: Disk, path: str) -> DeviceIdentity:
-    """The identity of a device.
+    """Reads the identity file of a device.
 
     Raises:
-        FileNotFoundError: it has none, or isn't there.
-        CorruptionError, UnknownFormatError: it isn't what was written.
-        DeviceError: it can't be read.
+        FileNotFoundError: The identity file or the device is missing.
+        CorruptionError, UnknownFormatError: The file is corrupt or has an unknown format.
+        DeviceError: The file cannot be read.
     """
     return DEVICE_IDENTITY.read(disk, path)
 
@@ -184,18 +188,19 @@ def prepare_devices(
     random: Random,
     draining: Collection[str] = (),
 ) -> tuple[KnownDevice, ...]:
-    """Looks at all devices, makes the new ones, and puts up the marks of those that fail.
+    """Checks all devices, initializes new devices, and flags devices that fail.
 
     Args:
-        configured: their directories; none means the one in the data directory.
-        draining: the ones of `configured` whose blobs shall be moved to others.
+        configured: The device directories. If empty, the default device in the data directory is
+            used.
+        draining: The directories in `configured` whose blobs are to be moved to other devices.
 
     Returns:
-        All devices that the node has ever had, by number.
+        All devices that the node has ever had, ordered by number.
 
     Raises:
-        DataDirectoryError: a directory can't be used; the message says what to do.
-        CorruptionError: the registry, or the identity of a device, is damaged.
+        DataDirectoryError: A directory cannot be used. The message explains the remedy.
+        CorruptionError: The registry or a device's identity file is corrupt.
     """
     marks = DeviceMarks(disk, places.marks)
     marks.take_down_all()
@@ -205,15 +210,15 @@ def prepare_devices(
 def check_devices(
     disk: Disk, places: DevicePlaces, node_id: str, configured: Sequence[str], random: Random
 ) -> None:
-    """Finds out whether `prepare_devices` would refuse the devices. Writes nothing.
+    """Checks whether `prepare_devices` would refuse the devices, without writing anything.
 
     Args:
-        node_id: the owner that they must have; empty for a node that has no id yet, and so no
-            devices.
-        configured: their directories; none means the one in the data directory.
+        node_id: The expected owner of the devices. Empty for a new node, which has no devices yet.
+        configured: The device directories. If empty, the default device in the data directory is
+            used.
 
     Raises:
-        DataDirectoryError, CorruptionError: as `prepare_devices`.
+        DataDirectoryError, CorruptionError: See `prepare_devices`.
     """
     marks = DeviceMarks(disk, places.marks, is_reader=True)
     node = NodeOfDevices(node_id, lambda _: None)
@@ -241,10 +246,10 @@ class _Preparation:
         self._news: list[tuple[int, str]] = []
 
     def look(self, configured: Sequence[str]) -> list[str]:
-        """Looks at all devices; the directories that are to become new ones, which can."""
+        """Checks all devices and returns the validated directories that will become new devices."""
         self._before = self._read_known()
-        # Devices with an identity come first: a new one must not get the number of one that a start
-        # made and had no time to note.
+        # Devices with an identity are checked first. A new device must not reuse the number of a
+        # device that an interrupted start created but did not register.
         new = [
             path for path in configured or (self._places.default_device,) if not self._look_at(path)
         ]
@@ -287,7 +292,7 @@ class _Preparation:
     def _read_known(self) -> tuple[KnownDevice, ...]:
         devices = read_registry(self._disk, self._places)
         if not devices[0].device_id:
-            # No start has noted it yet; whether it is there at all is seen below.
+            # Device 0 has not been registered yet, and may not exist.
             if not self._exists(devices[0].path):
                 return ()
             devices = (KnownDevice(0, "", devices[0].path),)
@@ -295,7 +300,9 @@ class _Preparation:
         return devices
 
     def _look_at(self, path: str) -> bool:
-        """Whether it is a device already; if not, it has to become one."""
+        """Checks a configured directory. Returns False if it still has to be initialized as a
+        device.
+        """
         known = next(
             (
                 device
@@ -336,7 +343,7 @@ class _Preparation:
                 f"the device {path} is device {number}, which storage.devices names twice"
             )
         is_of_before = known is not None and known.use is DeviceUse.REMOVED
-        if known is None and self._before and self._before[0].device_id:  # there is a registry
+        if known is None and self._before and self._before[0].device_id:  # A registry exists.
             is_of_before = bool(set(self._disk.list_directory(path)) - _BEFORE_IT_IS_NOTED)
         if is_of_before and (known is None or known.device_id != identity.device_id):
             raise DataDirectoryError(
@@ -362,7 +369,7 @@ class _Preparation:
         for number, device in self._known.items():
             is_named = device.path in (configured or (self._places.default_device,))
             if device.use is DeviceUse.REMOVED and number not in self._present:
-                continue  # another one may be at its path now
+                continue  # A different device may now be mounted at this path.
             use, was_drained = device.use, device.was_drained
             if device.path in draining:
                 is_empty = use in (DeviceUse.DRAINED, DeviceUse.REMOVED)
@@ -373,20 +380,23 @@ class _Preparation:
             self._known[number] = replace(device, use=use, was_drained=was_drained)
 
     def _check_new(self, path: str) -> None:
-        """Finds out whether a directory can become a device."""
+        """Raises if a directory cannot become a device."""
         is_default = path == self._places.default_device
         try:
             found = set(self._list_or_nearest(path)) - FILE_SYSTEMS_OWN
         except (DeviceError, StorageFullError) as error:
             raise _unusable(path, error) from error
-        # A restore leaves blobs in the data directory, and this to the first start.
+        # A restore leaves blobs in the default device, and the first start creates its identity.
         if found and not is_default:
             raise DataDirectoryError(
                 f"the new device {path} isn't empty: give storage.devices an empty directory"
             )
 
     def _list_or_nearest(self, path: str) -> list[str]:
-        """The contents of a directory that can be written; none for one that could be made."""
+        """Lists a directory and checks that it is writable.
+
+        For a missing directory, checks the nearest existing parent and returns an empty list.
+        """
         try:
             names = self._disk.list_directory(path)
         except FileNotFoundError:
@@ -398,7 +408,7 @@ class _Preparation:
         return names
 
     def _has_number_0(self, path: str) -> bool:
-        """Whether a new device gets it: the first one in the data directory."""
+        """Returns whether a new device gets number 0, which is reserved for the default device."""
         first = self._known.get(0)
         is_free = first is None or not first.device_id
         return is_free and path == self._places.default_device
@@ -419,9 +429,11 @@ class _Preparation:
         self._take(path, identity)
 
     def _look_at_left_out(self, device: KnownDevice) -> bool:
-        """Looks at a device that the configuration doesn't name: it is read, as long as it is
-        there. A drained one is forgotten but for its number. False if it still has to become a
-        device: that of a data directory that was just restored.
+        """Checks a registered device that is not in the configuration.
+
+        The device is still read as long as it is present. A drained device is removed, but its
+        number stays reserved. Returns False if the directory still has to be initialized, which is
+        the case for the default device of a newly restored data directory.
         """
         if device.use is DeviceUse.DRAINED:
             news = f"device {device.number} ({device.path}) was drained: it is removed"
@@ -440,7 +452,7 @@ class _Preparation:
         return True
 
     def _prepare(self, device: KnownDevice) -> None:
-        """Makes its directories, and finds out whether blobs can be written to it."""
+        """Creates the directories of a device and tests that the device is writable."""
         try:
             self._make_directories(device)
             path = posixpath.join(device.path, _PROBE_NAME)

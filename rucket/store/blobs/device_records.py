@@ -1,4 +1,4 @@
-"""The identity of a device, and the registry of a node's devices: two small files. Pure: no files.
+"""File formats of the device identity and of the node's device registry. No I/O.
 
 ::
 
@@ -7,8 +7,8 @@
     DATA_DIR/devices.json   {"format_version": 2, "check": …, "content": {"devices": [{"number",
                             "device_id", "path", "use", "was_drained", "is_forgotten"}, …]}}
 
-`check` is the CRC32C of the JSON of `content`, keys sorted. Numbers are in the ids of blobs: a
-number is never given to another device, even after the first was taken out.
+`check` is the CRC32C of the JSON encoding of `content`, with sorted keys. Device numbers are part
+of blob IDs, so a number is never reused, even after the device has been removed.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ IDENTITY_NAME: Final = "device.json"
 
 @enum.unique
 class DeviceUse(enum.StrEnum):
-    """The use of a device. The values are on disk: never change one."""
+    """The lifecycle state of a device. The values are stored on disk and must never change."""
 
     IN_USE = "in use"
-    DRAINING = "draining"  # it gets no new blobs, and its own are moved to others
-    DRAINED = "drained"  # as before, and nothing is left
-    REMOVED = "removed"  # it was drained, and left out since; or it was lost, and forgotten
+    DRAINING = "draining"  # Receives no new blobs while its blobs move to other devices.
+    DRAINED = "drained"  # Receives no new blobs and is empty.
+    REMOVED = "removed"  # Drained and no longer configured, or lost and forgotten.
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +40,7 @@ class DeviceIdentity:
 
     Attributes:
         device_id: 16 random hexadecimal digits.
-        number: in the ids of its blobs.
+        number: The device number that appears in blob IDs.
     """
 
     node_id: str
@@ -50,12 +50,13 @@ class DeviceIdentity:
 
 @dataclass(frozen=True, slots=True)
 class KnownDevice:
-    """A device that a node has.
+    """A device in the node's registry.
 
     Attributes:
-        path: where it was at the last start; below the data directory if it is relative.
-        was_drained: whether draining it was ever begun, so that its blobs may be on other devices.
-        is_forgotten: whether it was lost with its blobs, and taken off the books: it is removed.
+        path: Location at the last start. A relative path is relative to the data directory.
+        was_drained: Whether draining was ever started, so that the blobs may be on other devices.
+        is_forgotten: Whether the device was lost with its blobs and has been written off. A
+            forgotten device counts as removed.
     """
 
     number: int
@@ -67,7 +68,7 @@ class KnownDevice:
 
     @property
     def takes_blobs(self) -> bool:
-        """Whether new blobs may go to it."""
+        """Whether the device accepts new blobs."""
         return self.use is DeviceUse.IN_USE
 
 

@@ -1,21 +1,27 @@
-"""Draining a device, so that it can be taken out: its blobs move to others, under the same ids.
+"""Drains a device before its removal by moving its blobs to other devices under the same IDs.
 
-::
+A blob file is moved as follows:
 
-    each file                       each segment
-    copy, each block verified       lock ── copy live records, each block verified
-    name and sync the copy          name and sync the copies
-    still there? remove it          is one missing? leave it
-    (else remove the copy)          forget records moved into it in the maps
-                                    remove copies of records deleted meanwhile ── remove it
+1. Copy the file, verifying each block. Link and sync the copy.
+2. Remove the source. If the source was deleted in the meantime, remove the copy instead.
 
-A copy is a file, also of a packed blob: a packed one's id names the segment it was born in. Readers
-ask the device in the id first and the others then, and readers of an open blob go on. Killed
-anywhere, nothing is lost: the source goes last, after its copy is durable; the rest of a copy after
-a crash is removed before the next one gets its name. A pass goes over everything. When one finds
-nothing left, the device is empty; no new blobs have gone to it since the start that began to drain
-it. Damaged blobs stay, for the scrubber to put into quarantine. A device that takes no writes can't
-be emptied; then `rucket.store.blobs.rescue` copies its blobs.
+A segment is moved as follows:
+
+1. Lock the segment and copy its live records, verifying each block. Link and sync the copies.
+2. If an expected record is missing, leave the segment in place.
+3. Remove the relocation map entries that point into the segment.
+4. Remove the copies of records that were deleted in the meantime, and then the segment.
+
+Every copy is a file, because the ID of a packed blob refers to its original segment. Readers try
+the device in the ID first and then the other devices. Open readers are not affected.
+
+A crash at any point loses nothing, because the source is removed only after the copy is durable. A
+partial copy left by a crash is removed before the new copy is linked.
+
+Each pass covers the whole device. The device is empty when a pass finds nothing, because a draining
+device has received no new blobs since startup. Damaged blobs stay in place for the scrubber to
+quarantine. A read-only device cannot be emptied, so `rucket.store.blobs.rescue` copies its blobs
+instead.
 """
 
 from __future__ import annotations
@@ -43,7 +49,7 @@ if TYPE_CHECKING:
     from rucket.store.blobs.packed.moved_map_format import Place
 
     NamedBlobs = Callable[[bytes], Iterator[bytes]]
-    """The ids that rows name among those that were born in a segment of this device."""
+    """Returns the referenced IDs among the blobs first written to a segment of this device."""
 
 PIECE_SIZE_BYTES: Final = 1024 * 1024
 
@@ -61,11 +67,12 @@ def copy_blob(
     size_bytes: int,
     read: Callable[[int, int], bytes],
 ) -> Iterator[int]:
-    """Copies a blob to another device than its holder, step by step; each returns how many bytes it
-    has read and written. At the end there is a whole and durable copy.
+    """Copies a blob from `holder` to another device, yielding the bytes of I/O after each step.
+
+    The copy is complete and durable when the iterator ends.
 
     Raises:
-        CorruptionError: it isn't what was written. There is no new copy.
+        CorruptionError: The source is corrupt. No new copy is created.
     """
     writer = others.adopt(blob_id, size_bytes, holder)
     try:
@@ -73,7 +80,7 @@ def copy_blob(
             piece = read(offset, min(PIECE_SIZE_BYTES, size_bytes - offset))
             writer.write(piece)
             yield 2 * len(piece)
-        # A copy that a crash has left, maybe without all of its bytes.
+        # A crash may have left an incomplete copy.
         removal.remove_device_copies(others, holder, blob_id)
         writer.finish()
     except BaseException:
@@ -82,14 +89,14 @@ def copy_blob(
 
 
 class DeviceDrain:
-    """Empties a device, in steps. Blocks; one thread at a time.
+    """Empties a device in bounded steps. Blocking and not thread-safe.
 
     Args:
-        source: its blobs; no process writes new ones to it, or compacts it.
-        named_blobs: the blobs that rows name, from the index.
+        source: The blobs of the device. No process may write new blobs to the device or compact it.
+        named_blobs: Looks up the referenced blobs in the index.
 
     Attributes:
-        is_empty: whether a pass has found nothing any more.
+        is_empty: Whether a pass has found the device empty.
     """
 
     def __init__(
@@ -115,15 +122,15 @@ class DeviceDrain:
         self._passes = Passes(self._pass)
 
     def step(self) -> int:
-        """Does a bounded piece of work.
+        """Performs a bounded amount of work.
 
         Returns:
-            How many bytes it has read and written; 0 when a pass over the device is complete.
+            The number of bytes read and written, or 0 when a pass over the device is complete.
 
         Raises:
-            CorruptionError: rows can't be read.
-            DeviceError: the device can't be read or written, or no other takes blobs.
-            StorageFullError: the others have no room. This pass can't go on; the next one may.
+            CorruptionError: Index rows cannot be read.
+            DeviceError: The device cannot be read or written, or no other device accepts blobs.
+            StorageFullError: The other devices are full. This pass ends, but the next may succeed.
         """
         if self.is_empty:
             return 0
@@ -148,7 +155,7 @@ class DeviceDrain:
             moved_count += 1
             yield from self._move_segment(segment_id)
         self._observer.passed(self._left_count)
-        # The next pass sees blobs that come back from quarantine, or were just being written.
+        # The next pass finds blobs that return from quarantine or were still being written.
         self.is_empty = not moved_count
 
     def _leave(self, what: str, why: str) -> None:
@@ -157,7 +164,9 @@ class DeviceDrain:
 
     @contextmanager
     def _changing(self) -> Iterator[None]:
-        """Marks the device after a failed change, so that it isn't tried again and again."""
+        """Flags the device if a modification fails, so that the modification is not retried
+        forever.
+        """
         try:
             yield
         except DeviceError as error:
@@ -185,7 +194,7 @@ class DeviceDrain:
         try:
             self._files.open(blob_id).close()
         except FileNotFoundError:
-            # Deleted meanwhile, maybe before the copy had a name to be deleted by.
+            # The blob was deleted during the copy, possibly before the copy was linked.
             removal.remove_device_copies(self._others, self._number, blob_id)
             return
         with self._changing():
@@ -215,7 +224,7 @@ class DeviceDrain:
         contents = SegmentContents(file.size_bytes())
         for _ in self._survey.survey(file, segment_id, path, contents):
             yield _HEADER_COST_BYTES
-        # Records that no map leads to may be needed: then they are found from now on.
+        # Unmapped records may still be needed. Copying them makes them reachable again.
         records = [*contents.live, *contents.lost]
         for record in records:
             blob_id, size_bytes = BlobId(record.header.blob_id), record.header.data_size_bytes
@@ -245,7 +254,7 @@ class DeviceDrain:
             self._observer.moved(record.header.data_size_bytes)
 
     def _forget(self, segment_id: bytes, births: list[PackedBirth]) -> None:
-        """Has no map lead into a segment any more. Durable on return."""
+        """Removes all relocation map entries that point into a segment. Durable on return."""
         born_in = {birth.segment_id for birth in births} - {segment_id}
         self._packed.moved.save(
             {
@@ -259,7 +268,10 @@ class DeviceDrain:
         )
 
     def _find_map(self, segment_id: bytes) -> Mapping[int, Place]:
-        """The map of a segment; records of a damaged one count as lost, and are moved as well."""
+        """Returns the relocation map of a segment, or an empty map if the file is damaged.
+
+        The records of a damaged map count as lost and are moved as well.
+        """
         try:
             return self._packed.moved.whole(segment_id)
         except CorruptionError as error:

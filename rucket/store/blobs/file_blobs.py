@@ -1,18 +1,19 @@
-"""Blobs that have a file each, on one device.
+"""Stores each blob in a separate file on a single device.
 
 ::
 
-    files/XX/ID    XX is the third byte of the id, the first that is random
-    foreign/PPPP/XX/ID   first written elsewhere: PPPP is the first two bytes of the id;
-                   XX is the third. A node that was restored from a backup has such blobs, and one
-                   that has drained a device
+    files/XX/ID          XX is the third byte of the ID, which is the first random byte
+    foreign/PPPP/XX/ID   blobs first written to another device, for example before a restore or a
+                         drain. PPPP is the first two bytes of the ID, and XX is the third.
 
-A blob's file is made without a name, filled, given its name and synced, then the directory is
-synced. So a blob with a name is whole when it is needed: a command that names it is only sent after
-that. A name without a command (the gateway died in between) is an orphan, which the maintenance
-process finds and removes. Where both may be synced later, they are handed over instead
-(`rucket.store.blobs.late_sync`). A copy of another node's blob is synced first: a command may name
-it already, and readers that find its name take it for whole.
+A blob file is created unnamed, then written, linked and synced, and finally its directory is
+synced. The command that references the blob is sent only afterwards, so a referenced blob is always
+complete. If the gateway dies before sending the command, the file is an orphan, which the
+maintenance process removes. With deferred syncing, both syncs are left to
+`rucket.store.blobs.late_sync`.
+
+A replica of another node's blob is synced before it is linked. A command may already reference that
+blob, and readers assume that a linked file is complete.
 """
 
 from __future__ import annotations
@@ -54,16 +55,16 @@ _FILES = "files"
 _FOREIGN = "foreign"
 _ID_BYTE_OF_DIRECTORY = 2
 _ASIDE = ".new"
-"""Ends the name that a file has for a moment, before it takes the other one's place."""
+"""Suffix of the temporary name under which a file is linked before it replaces another file."""
 
 
 class FileBlobs(BlobsOfDevice):
-    """The blobs in `directory`, which `prepare` has made once. The `Blobs` port of one device.
+    """Stores blobs as files in `directory`, which `prepare` must have initialized.
 
     Args:
-        device_number: of the device; new ids carry it.
-        late: syncs finished blobs; None: they are synced at once.
-        is_kept_here: see `draw_token`.
+        device_number: The device number to encode in new blob IDs.
+        late: Performs deferred syncs. If None, finished blobs are synced immediately.
+        is_kept_here: See `draw_token`.
     """
 
     def __init__(
@@ -84,14 +85,14 @@ class FileBlobs(BlobsOfDevice):
         self._made_directories: set[str] = set()
 
     def prepare(self) -> None:
-        """Makes the directories."""
+        """Creates the directories."""
         files = posixpath.join(self._directory, _FILES)
         self._disk.make_directory(files)
         names = [f"{number:02x}" for number in range(_DIRECTORY_COUNT)]
         self._disk.make_directories(files, names)
 
     def path(self, blob_id: BlobId) -> str:
-        """The path of a blob's file, if there is one."""
+        """Returns the path of a blob's file, whether or not the file exists."""
         name = f"{blob_id[_ID_BYTE_OF_DIRECTORY]:02x}/{blob_id.hex()}"
         if blob_id[1] == self._device_number:
             return f"{self._directory}/{_FILES}/{name}"
@@ -100,7 +101,7 @@ class FileBlobs(BlobsOfDevice):
 
     @override
     def create(self, storage_class: str, size_bytes_expected: int | None) -> FileBlobWriter:
-        """A device takes blobs of any class."""
+        """Starts a new blob. A device accepts blobs of any storage class."""
         del storage_class
         blob_id = new_file_blob_id(self._device_number, self._random, self._is_kept_here)
         path = self.path(blob_id)
@@ -113,7 +114,7 @@ class FileBlobs(BlobsOfDevice):
         bodies: Sequence[Buffer],
         named: Callable[[list[BlobId]], None] | None = None,
     ) -> list[BlobId]:
-        """A file each, one after the other; `named` is told when all are there."""
+        """Writes the blobs sequentially as separate files, then calls `named` with their IDs."""
         blob_ids = []
         for body in bodies:
             writer = self.create(storage_class, len(body))
@@ -128,8 +129,10 @@ class FileBlobs(BlobsOfDevice):
         return blob_ids
 
     def adopt(self, blob_id: BlobId, size_bytes: int) -> FileBlobWriter:
-        """Starts the file of a blob that was first written elsewhere, and has its id already; there
-        may be none yet when it is finished. It is durable then, whenever others are synced.
+        """Starts a file for a blob that already has an ID from another device.
+
+        The file must not exist yet when the writer finishes. The file is then synced immediately,
+        regardless of the sync strategy.
         """
         path = self.path(blob_id)
         self._make_parents(posixpath.dirname(path))
@@ -153,7 +156,10 @@ class FileBlobs(BlobsOfDevice):
             return False
 
     def _make_parents(self, directory: str) -> None:
-        """Once in a process, even where they are there: a crash may have come before a sync."""
+        """Creates the parent directories once per process.
+
+        This also runs for existing directories, because a crash may have prevented their sync.
+        """
         below = directory.removeprefix(self._directory + "/").split("/")
         for depth in range(1, len(below) + 1):
             path = posixpath.join(self._directory, *below[:depth])
@@ -163,7 +169,7 @@ class FileBlobs(BlobsOfDevice):
 
     @override
     def open_cached(self, blob_id: BlobId) -> FileBlobReader | None:
-        """To find a name may always take the device."""
+        """Always returns None, because a path lookup may need disk I/O."""
         del blob_id
         return None
 
@@ -179,7 +185,9 @@ class FileBlobs(BlobsOfDevice):
 
     @override
     def delete(self, blob_id: BlobId) -> None:
-        """Not durable: a blob that comes back after a power cut is still garbage."""
+        """Deletes a blob without syncing. A blob that reappears after a power failure is still
+        garbage.
+        """
         path = self.path(blob_id)
         for each in (path, path + _ASIDE):
             with suppress(FileNotFoundError):
@@ -192,7 +200,7 @@ class FileBlobs(BlobsOfDevice):
         if _FILES in present:
             directory = posixpath.join(self._directory, _FILES)
             below = set(self._disk.list_directory(directory))
-            # Packed blobs are files after a restore, or after they came back from quarantine.
+            # Packed blobs are stored as files after a restore or a return from quarantine.
             for kind in BlobKind:
                 prefix = bytes([kind, self._device_number])
                 walks.append(self._walk(directory, below, prefix, after))
@@ -202,7 +210,7 @@ class FileBlobs(BlobsOfDevice):
                 try:
                     prefix = bytes.fromhex(name)
                 except ValueError:
-                    continue  # not ours
+                    continue  # Rucket did not create this directory.
                 directory = posixpath.join(foreign, name)
                 below = set(self._disk.list_directory(directory))
                 walks.append(self._walk(directory, below, prefix, after))
@@ -211,8 +219,10 @@ class FileBlobs(BlobsOfDevice):
     def _walk(
         self, directory: str, present: set[str], prefix: bytes, after: BlobId | None
     ) -> Iterator[tuple[BlobId, int]]:
-        """The blobs in the directories below one that are `present` whose ids begin with `prefix`,
-        in order: the byte behind it is the name of their directory.
+        """Yields the blobs whose IDs start with `prefix`, in order, from the `present`
+        subdirectories.
+
+        The byte after the prefix is the name of a blob's subdirectory.
         """
         first = 0
         if after is not None and after[: len(prefix)] >= prefix:
@@ -229,14 +239,14 @@ class FileBlobs(BlobsOfDevice):
                     if len(blob_id) == ID_SIZE_BYTES and (after is None or blob_id > after):
                         yield blob_id, self._disk.modified_ms(f"{subdirectory}/{name}")
                 except (FileNotFoundError, ValueError):
-                    continue  # gone meanwhile, or not ours
+                    continue  # The file was just deleted, or Rucket did not create it.
 
 
 class FileBlobWriter(BlobWriter):
-    """The `BlobWriter` port.
+    """Implements the `BlobWriter` port for a blob file.
 
     Attributes:
-        directory: that the file gets its name in.
+        directory: The directory into which the file is linked.
     """
 
     def __init__(
@@ -289,8 +299,8 @@ class FileBlobWriter(BlobWriter):
             self.sync_file()
             self.give_name()
         else:
-            # Named before it is synced, so that the file system can make both durable at once. A
-            # crash in between can leave a name whose file isn't whole, but no command knows it.
+            # Linking before the sync lets the file system persist the name and the data together. A
+            # crash in between can leave an incomplete file, but no command references that file.
             self.give_name()
             self.sync_file()
         if self._late is None:
@@ -299,14 +309,14 @@ class FileBlobWriter(BlobWriter):
         return self._blob_id
 
     def complete(self) -> None:
-        """Ends the file, which has all its bytes."""
+        """Appends the checksums and the footer after all data has been written."""
         assert self._file is not None
         size_bytes = self._checks.size_bytes
         tail = encode_tail(self._blob_id, size_bytes, self._checks.all())
         self._file.write_at(size_bytes, [tail])
 
     def give_name(self) -> None:
-        """Has the complete file be found."""
+        """Links the completed file into its directory."""
         assert self._file is not None
         if self._may_exist:
             # A peer may count on this file as soon as it has a name, even if a later step fails.
@@ -316,8 +326,9 @@ class FileBlobWriter(BlobWriter):
             self._is_removable = True
 
     def sync_file(self) -> None:
-        """Returns once the file survives a power cut, but for its name; or hands over both, where
-        they may be synced later.
+        """Syncs the file's data, but not its directory entry.
+
+        With deferred syncing, hands both the file and the directory to `LateSync` instead.
         """
         assert self._file is not None
         if self._late is None:
@@ -327,7 +338,7 @@ class FileBlobWriter(BlobWriter):
             self._file = None
 
     def close(self) -> None:
-        """Gives the file back, which is finished."""
+        """Closes the finished file."""
         if self._file is not None:
             self._file.close()
             self._file = None
@@ -343,7 +354,7 @@ class FileBlobWriter(BlobWriter):
 
 
 class FileBlobReader:
-    """The `BlobReader` port."""
+    """Implements the `BlobReader` port for a blob file."""
 
     def __init__(self, file: File, path: str, blob_id: BlobId) -> None:
         self._file = file

@@ -1,7 +1,8 @@
-"""The blobs of a device that is gone for good and was taken off the books.
+"""Placeholder for a device that is permanently lost and has been forgotten.
 
-It stands among the devices of a node, so that a read of one of its blobs reports the device as
-gone, as long as no other has a copy: that isn't damage, which scrubber and verify would report.
+The placeholder stays in the node's device list. If no other device has a copy of a blob, a read
+then reports that the device is gone. Otherwise, the scrubber and `verify` would report the blob as
+damaged.
 """
 
 from __future__ import annotations
@@ -22,10 +23,10 @@ if TYPE_CHECKING:
 
 
 class ForgottenBlobs(AdoptingBlobs):
-    """The blobs of a forgotten device. Nothing is read or written.
+    """Represents the blobs of a forgotten device. Performs no I/O.
 
     Args:
-        drained: numbers of devices whose blobs may have been moved to it.
+        drained: Numbers of the devices whose blobs may have been moved to this device.
     """
 
     def __init__(self, number: int, drained: Collection[int] = ()) -> None:
@@ -33,7 +34,7 @@ class ForgottenBlobs(AdoptingBlobs):
         self._origins = frozenset({number, *drained})
 
     def may_have_had(self, blob_id: BlobId) -> bool:
-        """Whether a blob that no other device has was on it, as far as the id says."""
+        """Returns whether a blob may have been on this device, judging by its ID."""
         birth = birth_of(blob_id)
         return birth is not None and birth.device_number in self._origins
 

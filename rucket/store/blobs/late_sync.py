@@ -1,18 +1,18 @@
-"""Blobs that are synced later than they are answered, where `storage.sync.data` says so.
+"""Deferred syncing of blobs, which acknowledges writes before they are durable.
 
-::
+The `storage.sync.data` setting enables this mode. A writer hands over its finished blob and returns
+immediately. A sync then happens in one of three ways:
 
-    finish: write all of it ── hand it over ──────────────────────────> answered
-                                  │ due by size or number: a thread of its own syncs
-                                  │ due again while that is under way: the writer waits, and syncs
-    sync_in_time: due by time ────┘
+- A background thread syncs when the size or count threshold is reached.
+- The writer itself waits and syncs if the threshold is reached again during that sync.
+- `sync_in_time` syncs when the time limit expires.
 
-A file that is handed over stays open until it is synced: if it were opened again, a failure to
-write its pages might not be reported. A segment stays locked, too, so that it isn't compacted
-meanwhile. After a failed sync the kernel takes unwritten pages for clean, so there is no second
-one: the device gets no more blobs, and checks find the losses of a power cut, as any other damage.
+A file stays open until it is synced, because a reopened file might not report writeback errors. A
+segment also stays locked, so that it is not compacted in the meantime.
 
-A killed process leaves its unsynced files to the kernel, which writes them in its own time.
+A failed sync is never retried, because the kernel marks the unwritten pages as clean. The device
+then accepts no more blobs, and checksums detect any data that a power failure loses. If a process
+is killed, the kernel eventually writes back its unsynced files.
 """
 
 from __future__ import annotations
@@ -36,35 +36,35 @@ if TYPE_CHECKING:
     from rucket.store.sync_strategy import SyncStrategy
 
 OPEN_MAX: Final = 256
-"""The number of files and segments that stay open unsynced, at most, under any strategy."""
+"""Maximum number of unsynced files and segments that stay open, under any sync strategy."""
 
 _logger = logging.getLogger(__name__)
 
 
 class UnsyncedPlace(Protocol):
-    """A place in a segment of packed blobs."""
+    """A written but unsynced reservation in a segment of packed blobs."""
 
     @property
     def segment_id(self) -> bytes:
-        """The segment it is in."""
+        """The ID of the segment that contains the reservation."""
         ...
 
     def sync(self) -> None:
-        """Returns once all that was written into the segment survives a power cut."""
+        """Makes all previous writes to the segment durable."""
         ...
 
     def release(self) -> None:
-        """Ends the writes."""
+        """Releases the reservation."""
         ...
 
 
 @dataclass(slots=True)
 class _Batch:
-    """The files and segments of the next sync.
+    """The files and segments that the next sync covers.
 
     Attributes:
-        files: each with the directory of its name.
-        places: one in each segment that was written to; the segment is synced as a whole.
+        files: Each file, with the directory that it is linked into.
+        places: A single reservation per modified segment, because a segment is synced as a whole.
     """
 
     files: list[tuple[File, str]] = field(default_factory=list)
@@ -90,11 +90,11 @@ class _Batch:
 
 
 class LateSync:
-    """The unsynced blobs of one process on one device. All calls block, unless they say otherwise.
+    """Tracks a process's unsynced blobs on a device. Calls block unless noted otherwise.
 
     Args:
-        strategy: another than `always`.
-        failed: hears of a failed sync, on any thread.
+        strategy: Any sync strategy except `always`.
+        failed: Called when a sync fails. May be called on any thread.
     """
 
     def __init__(
@@ -121,14 +121,14 @@ class LateSync:
 
     @property
     def unsynced_blob_count(self) -> int:
-        """How many blobs a power cut could take now. Doesn't block."""
+        """The number of blobs that a power failure could lose at this moment. Does not block."""
         return self._schedule.unsynced_operation_count
 
     def take_file(self, file: File, directory: str, size_bytes: int) -> None:
-        """Takes over a file that is written and has its name in `directory`.
+        """Takes ownership of a file that has been written and linked into `directory`.
 
         Raises:
-            DeviceError: a sync has failed; the file remains the caller's to close.
+            DeviceError: An earlier sync has failed. The caller must still close the file.
         """
         with self._lock:
             self._check()
@@ -137,10 +137,10 @@ class LateSync:
         self._follow_up(is_late=is_late, starts=starts)
 
     def take_place(self, place: UnsyncedPlace, size_bytes: int, blob_count: int = 1) -> None:
-        """Takes over a reservation that is written, and releases it.
+        """Takes ownership of a written reservation, and releases it later.
 
         Raises:
-            DeviceError: a sync has failed; the reservation remains the caller's.
+            DeviceError: An earlier sync has failed. The caller must still release the reservation.
         """
         with self._lock:
             self._check()
@@ -156,7 +156,7 @@ class LateSync:
             raise DeviceError(f"a sync has failed: {self._failure}") from cause
 
     def _count(self, size_bytes: int, blob_count: int = 1) -> tuple[bool, bool]:
-        """Returns whether the gathered blobs are due, and whether a thread is to sync them."""
+        """Records a write. Returns whether a sync is due, and whether to start a sync thread."""
         now_s = self._clock.monotonic_s()
         self._schedule.wrote(blob_count, size_bytes, now_s)
         self._tell()
@@ -181,16 +181,16 @@ class LateSync:
         try:
             self.sync()
         except OperatingError as error:
-            _logger.debug("%s", error)  # `failed` was told
+            _logger.debug("%s", error)  # The `failed` callback has reported the error.
         finally:
             with self._lock:
                 self._is_starting = False
 
     def sync(self) -> None:
-        """Returns once everything that was handed over before the call survives a power cut.
+        """Makes all blobs durable that were handed over before this call.
 
         Raises:
-            DeviceError: it may not.
+            DeviceError: The sync failed, so the blobs may not be durable.
         """
         with self._turn:
             with self._lock:
@@ -221,8 +221,9 @@ class LateSync:
         self._failed(error)
 
     def due_in_s(self) -> float:
-        """How long the gathered blobs can wait; infinity if that is no question of time, or a sync
-        has failed. Doesn't block.
+        """Returns the time until the next sync is due. Does not block.
+
+        The result is infinite if no time limit applies or a sync has failed.
         """
         if self._failure is not None:
             return math.inf
@@ -230,10 +231,10 @@ class LateSync:
 
 
 async def sync_in_time(tasks: Tasks, device: int, late: LateSync) -> None:
-    """Syncs due blobs on a device even if no more are written, for ever.
+    """Runs forever, syncing a device's blobs when they are due even if no more writes arrive.
 
-    If none are due, it looks again after the time that blobs may wait: the first one written
-    meanwhile is due then at the earliest.
+    When nothing is due, the task sleeps for the permitted sync delay. A blob that is written during
+    the sleep cannot become due any earlier.
     """
     match late.strategy.mode:
         case SyncMode.PERIODIC:
@@ -250,5 +251,5 @@ async def sync_in_time(tasks: Tasks, device: int, late: LateSync) -> None:
         try:
             await tasks.run_on_device(device, late.sync)
         except OperatingError as error:
-            _logger.debug("%s", error)  # `failed` was told, or the device hangs
+            _logger.debug("%s", error)  # Already reported to `failed`, or the device hangs.
             await tasks.sleep(pause_s)

@@ -1,17 +1,18 @@
-"""The `Blobs` port of a node: one or many devices.
+"""Implements the `Blobs` port for a node, across all of its devices.
 
-::
+- `create` chooses by weight and free space among the writable devices of the storage class. If the
+  write fails, the device is flagged for all processes and another device is tried.
+- `open` and `delete` use the device in the blob ID. If a device was ever drained, they also try all
+  other devices.
+- `adopt` stores a blob from a draining device on another device, under the same ID.
+- `take_copy` uses the device in the blob ID, or any other device if that device is not writable.
 
-    create ── devices for the class that take blobs and have room ── by weight and free bytes
-                │ the device refuses ──> marked for all processes, another one is asked
-    open, delete ── the device in the id; where one was ever drained, then all others
-    adopt ── another device for a blob of a drained one, under the same id
-    take_copy ── the device in the id; if that device takes no blobs, any other device
+After a failed write or sync, no process of the node writes blobs to the device until the next
+start. The reason is that a failed sync may have lost data that the kernel had accepted, and the
+error is reported only once. The existing blobs on the device are still read.
 
-A device that fails a write or a sync gets no more blobs from any process of the node until the next
-start (a failed sync may have lost data that the kernel had accepted, and is reported only once);
-its blobs are still read. A device that isn't there any more is lost: its blobs are unavailable,
-which is another thing than missing, and nothing else is touched.
+A device that has disappeared is lost. Its blobs are reported as unavailable rather than missing,
+and the other devices are not affected.
 """
 
 from __future__ import annotations
@@ -56,31 +57,32 @@ T = TypeVar("T")
 FREE_BYTES_AGE_S_MAX: Final = 1.0
 
 SILENCE_S_MAX: Final = 2.0
-"""A device that has done nothing for so long gets no new blobs as long as there is another."""
+"""A device that is unresponsive for this long gets no new blobs while another is available."""
 
 COPIES_LEAVE_BYTES: Final = 32 * 1024 * 1024
-"""Copies for others leave so much free: log and index need room to delete anything."""
+"""Free space that incoming replicas must leave, because deletes need space in WAL and index."""
 
 _FREE_BYTES_UNKNOWN: Final = 1 << 40
 
 
 class AdoptingBlobs(BlobsOfDevice, Protocol):
-    """The blobs of a device, which may get one that has its id already."""
+    """The blobs of a device that can also store blobs under existing IDs."""
 
     def adopt(self, blob_id: BlobId, size_bytes: int) -> BlobWriter:
-        """Starts a blob that was first written to another device; it is durable once finished.
+        """Starts a blob that was first written to another device. The blob is durable once
+        finished.
 
         Raises:
-            StorageFullError, DeviceError: there is no room, or the device can't be written.
+            StorageFullError, DeviceError: The device is full or cannot be written.
         """
         ...
 
     def take_copy(self, blob_id: BlobId, size_bytes: int | None) -> BlobWriter:
-        """See `CopyStore.take_copy`. Raises as `adopt`."""
+        """See `CopyStore.take_copy`. Raises the same errors as `adopt`."""
         ...
 
     def take_copies(self, copies: Sequence[tuple[BlobId, Buffer]]) -> None:
-        """Writes such blobs together. Raises as `adopt`; some may be stored by then."""
+        """Writes a batch of replicas. Raises like `adopt`, possibly after storing some replicas."""
         ...
 
     @override
@@ -90,21 +92,25 @@ class AdoptingBlobs(BlobsOfDevice, Protocol):
         bodies: Sequence[Buffer],
         named: Callable[[list[BlobId]], None] | None = None,
     ) -> list[BlobId]:
-        """See `BlobsOfDevice.store_all`. `named` is told the ids as soon as they are known, which
-        may be before anything is durable.
+        """See `BlobsOfDevice.store_all`.
+
+        `named` is called with the IDs as soon as they are known, possibly before the blobs are
+        durable.
         """
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class BlobDevice:
-    """A device, as this node uses it.
+    """A device and its configuration on this node.
 
     Attributes:
-        weight: its share of new blobs, relative to others; 0: it takes none.
-        storage_classes: that it is for; empty: for all that no other device is for.
-        has_identity: whether it has an identity; not before the first start of this version.
-        is_draining: it takes no blobs, and its own are moved; no storage class is for it alone.
+        weight: Relative share of new blobs. A device with weight 0 receives none.
+        storage_classes: The storage classes that the device serves. If empty, the device serves
+            every class that has no dedicated device.
+        has_identity: Whether the device has an identity file, which the first start creates.
+        is_draining: Whether the blobs are being moved off the device. A draining device accepts no
+            new blobs and serves no storage class.
     """
 
     number: int
@@ -120,11 +126,10 @@ class NodeBlobs(Blobs):
     """The blobs on all devices of a node.
 
     Args:
-        devices: all it has, at least one.
-        are_moved: whether blobs may be on any device. That is the case after a device was drained,
-            and after replicas were stored on a substitute for the device in their id.
-        silence_s: for how long a device has had something to do for this process, and has done
-            nothing.
+        devices: All devices of the node. Must not be empty.
+        are_moved: Whether blobs may be on any device. That is the case after a device was drained,
+            and after replicas were stored on a substitute for the device in their ID.
+        silence_s: Returns how long a device has made no progress on this process's pending I/O.
     """
 
     def __init__(
@@ -152,8 +157,10 @@ class NodeBlobs(Blobs):
 
     @override
     def is_placed_for(self, blob_id: BlobId, storage_class: str) -> bool:
-        """False for a blob that is to move, or has moved: its next device may not be one of its
-        class.
+        """Returns whether a blob is on a device that serves `storage_class`.
+
+        The result is False for a blob of a draining or drained device, because the destination may
+        serve a different class.
         """
         number = self.device_of(blob_id)
         device = self._devices.get(number)
@@ -162,8 +169,10 @@ class NodeBlobs(Blobs):
         )
 
     def _serving(self, storage_class: str) -> set[int]:
-        """The devices for a class: the ones that name it; else the ones that name none; else all. A
-        draining device is for none.
+        """Returns the devices that serve a storage class, excluding draining devices.
+
+        Devices dedicated to the class are preferred, then general-purpose devices, then all
+        devices.
         """
         devices = [each for each in self._devices.values() if not each.is_draining]
         is_named = any(storage_class in device.storage_classes for device in devices)
@@ -176,7 +185,7 @@ class NodeBlobs(Blobs):
 
     @override
     def device_for(self, storage_class: str, crowded: Collection[int] = ()) -> int:
-        """Its view of devices may be a moment old: `create` looks again."""
+        """Suggests a device, based on cached state. `create` checks the device again."""
         if len(self._devices) == 1:
             return next(iter(self._devices))
         open_to = [each for each in self._serving(storage_class) if self._devices[each].weight > 0]
@@ -195,13 +204,13 @@ class NodeBlobs(Blobs):
 
     @override
     def device_of(self, blob_id: BlobId) -> int:
-        """A blob may have moved since, if its device was drained."""
+        """Returns the device in a blob's ID. The blob may have moved if that device was drained."""
         birth = birth_of(blob_id)
         number = 0 if birth is None else birth.device_number
-        return number if number in self._devices else 0  # a restored node may lack it
+        return number if number in self._devices else 0  # A restored node may lack the device.
 
     def _where(self, blob_id: BlobId) -> Iterator[int]:
-        """The devices that a blob may be on, the likeliest first."""
+        """Yields the devices that may hold a blob, most likely first."""
         first = self.device_of(blob_id)
         yield from (number for number in dict.fromkeys((first, 0)) if number in self._devices)
         others = [number for number in sorted(self._devices) if number not in (first, 0)]
@@ -210,7 +219,7 @@ class NodeBlobs(Blobs):
             yield from others
 
     def _is_closed(self, number: int) -> bool:
-        """Whether a device takes no blobs, regardless of its free space."""
+        """Returns whether a device refuses new blobs, regardless of its free space."""
         device = self._devices.get(number)
         if device is None or device.is_draining or not device.weight:
             return True
@@ -246,7 +255,7 @@ class NodeBlobs(Blobs):
             return None
 
     def _holders(self, blob_id: BlobId) -> Iterator[int]:
-        """The devices that have a blob, whole or damaged."""
+        """Yields the devices that hold a blob, whether intact or damaged."""
         for number in self._where(blob_id):
             try:
                 self._devices[number].blobs.open(blob_id).close()
@@ -257,16 +266,16 @@ class NodeBlobs(Blobs):
             yield number
 
     def holder_of(self, blob_id: BlobId) -> int:
-        """The number of the device that a blob is on; where none has it, `device_of`. Blocks."""
+        """Returns the device that holds a blob, or `device_of` if no device does. Blocks."""
         return next(self._holders(blob_id), self.device_of(blob_id))
 
     def is_elsewhere(self, blob_id: BlobId, holder: int) -> bool:
-        """Whether another device than its holder has a blob. Blocks."""
+        """Returns whether any device other than `holder` has the blob. Blocks."""
         return any(number != holder for number in self._holders(blob_id))
 
     def open_elsewhere(self, blob_id: BlobId, holder: int) -> BlobReader | None:
-        """Opens a copy of a blob on another device than its holder; None if there is none that can
-        be opened.
+        """Opens a copy of a blob on a device other than `holder`. Returns None if none can be
+        opened.
         """
         for number in self._where(blob_id):
             if number != holder:
@@ -295,8 +304,10 @@ class NodeBlobs(Blobs):
         device: int | None = None,
         named: Callable[[list[BlobId]], None] | None = None,
     ) -> list[BlobId]:
-        """All on one device; where it fails meanwhile, all on another. `named`: see
-        `AdoptingBlobs.store_all`; it may be told of several tries, and the last one counts.
+        """Stores all blobs on the same device, and starts over on another device after a failure.
+
+        `named` is called once per attempt, and only the last call is valid. See
+        `AdoptingBlobs.store_all`.
         """
         _, blob_ids = self._on_a_device(
             self._serving(storage_class),
@@ -308,12 +319,14 @@ class NodeBlobs(Blobs):
         return blob_ids
 
     def adopt(self, blob_id: BlobId, size_bytes: int, holder: int) -> BlobWriter:
-        """Starts a copy of a blob on another device than its holder: one that is for all classes
-        that the holder is for, else for one of them.
+        """Starts a copy of a blob on a device other than `holder`.
+
+        The destination serves all of the holder's storage classes if possible, and otherwise at
+        least one.
 
         Raises:
-            StorageFullError: none of them has room.
-            DeviceUnavailableError: none takes blobs.
+            StorageFullError: All suitable devices are full.
+            DeviceUnavailableError: No suitable device accepts blobs.
         """
         classes = self._devices[holder].storage_classes or {""}
         serving = [self._serving(storage_class) for storage_class in classes]
@@ -329,8 +342,8 @@ class NodeBlobs(Blobs):
         """See `CopyStore.take_copy`.
 
         Raises:
-            StorageFullError: no device that `open` would look on has room.
-            DeviceUnavailableError: none of them takes blobs.
+            StorageFullError: All devices that `open` would search are full.
+            DeviceUnavailableError: None of those devices accepts blobs.
         """
         number, writer = self._where_it_is_looked_for(
             blob_id, size_bytes or 0, lambda blobs: blobs.take_copy(blob_id, size_bytes)
@@ -338,9 +351,7 @@ class NodeBlobs(Blobs):
         return _DeviceWriter(self, number, writer)
 
     def take_copies(self, copies: Sequence[tuple[BlobId, Buffer]]) -> None:
-        """The same for whole blobs, which are durable on return. Where this raises, some may be
-        there.
-        """
+        """Stores complete replicas durably. If an error is raised, some may already be stored."""
         by_device: dict[int, list[tuple[BlobId, Buffer]]] = {}
         for blob_id, data in copies:
             by_device.setdefault(self.device_of(blob_id), []).append((blob_id, data))
@@ -353,9 +364,7 @@ class NodeBlobs(Blobs):
     def _where_it_is_looked_for(
         self, blob_id: BlobId, size_bytes: int, write: Callable[[AdoptingBlobs], T]
     ) -> tuple[int, T]:
-        """Does `write` on the first device that lets it, and has room, among those that `open`
-        asks.
-        """
+        """Calls `write` on the first writable device with free space that `open` would search."""
         full: StorageFullError | None = None
         for number in self._write_order(blob_id):
             device = self._devices[number]
@@ -394,8 +403,9 @@ class NodeBlobs(Blobs):
         )
 
     def delete_elsewhere(self, blob_id: BlobId, holder: int) -> None:
-        """Removes copies of a blob on other devices than its holder. A copy on a device that takes
-        no writes becomes an orphan, which is removed once it does.
+        """Removes the copies of a blob from all devices except `holder`.
+
+        A copy on a read-only device becomes an orphan and is removed once the device is writable.
         """
         for number, device in self._devices.items():
             if number != holder and not self._marks.has(number, Mark.LOST):
@@ -412,7 +422,7 @@ class NodeBlobs(Blobs):
         what: str,
         wanted: int | None = None,
     ) -> tuple[int, T]:
-        """Does `write` on one of the devices that let it, and says which."""
+        """Calls `write` on a writable device from `serving`. Returns the device and the result."""
         numbers = {number for number in serving if self._devices[number].weight > 0}
         full: StorageFullError | None = None
         while candidates := self._candidates(numbers):
@@ -453,7 +463,7 @@ class NodeBlobs(Blobs):
     def _free(self, number: int) -> int:
         now_s = self._clock.monotonic_s()
         asked_s, free_bytes = self._free_bytes.get(number, (float("-inf"), 0))
-        # Where that hangs, it does so for one thread.
+        # If the call hangs, it blocks only a single thread.
         if now_s - asked_s >= FREE_BYTES_AGE_S_MAX and number not in self._asked_for_free_bytes:
             self._asked_for_free_bytes.add(number)
             path = self._devices[number].path
@@ -463,15 +473,17 @@ class NodeBlobs(Blobs):
                 if free_beyond_reserve(self._disk, path) < 0:
                     self._full.add(number)
             except (DeviceError, FileNotFoundError):
-                free_bytes = 0  # `create` meets the error, and reports it
+                free_bytes = 0  # `create` will hit the same error and report it.
             finally:
                 self._asked_for_free_bytes.discard(number)
             self._free_bytes[number] = (now_s, free_bytes)
         return free_bytes
 
     def check_room(self, number: int) -> None:
-        """Raises:
-        StorageFullError: its last room is for removals, and for the compaction after them.
+        """Checks that a device has free space for new blobs.
+
+        Raises:
+            StorageFullError: The remaining space is reserved for deletes and subsequent compaction.
         """
         self._free(number)
         if number in self._full:
@@ -479,10 +491,10 @@ class NodeBlobs(Blobs):
             raise StorageFullError(f"{path}: the remaining room is reserved for removals")
 
     def note_trouble(self, number: int, error: DeviceError | FileNotFoundError) -> None:
-        """Marks a device that refused to write, for all processes of the node.
+        """Flags a device as failed or lost after a write error, for all processes of the node.
 
         Raises:
-            DeviceError: `error`, where it says nothing about the device.
+            DeviceError: `error` itself, if it indicates resource exhaustion and not a device fault.
         """
         if isinstance(error, DeviceError) and error.is_exhaustion:
             raise error
@@ -503,7 +515,7 @@ class NodeBlobs(Blobs):
     @override
     def open(self, blob_id: BlobId) -> BlobReader:
         reader = self._open(blob_id, self._where(blob_id))
-        # The blob may have moved to a device that had been asked already.
+        # The blob may have moved to a device that was already searched.
         if reader is None and self._are_moved:
             reader = self._open(blob_id, self._where(blob_id))
         if reader is None:
@@ -511,10 +523,11 @@ class NodeBlobs(Blobs):
         return reader
 
     def _open(self, blob_id: BlobId, numbers: Iterator[int]) -> BlobReader | None:
-        """The reader of a blob; None if all devices that may have it are there, and haven't.
+        """Opens a blob. Returns None if all candidate devices are present and none has the blob.
 
         Raises:
-            CorruptionError, DeviceError: one of them can't be read, and no other has it.
+            CorruptionError, DeviceError: A candidate device cannot be read, and no other device has
+                the blob.
         """
         first = self.device_of(blob_id)
         trouble: CorruptionError | DeviceError | None = None
@@ -544,7 +557,7 @@ class NodeBlobs(Blobs):
         return _ReaderWithCopy(self, blob_id, number, reader)
 
     def _why_missing(self, number: int, error: FileNotFoundError) -> DeviceUnavailableError | None:
-        """None if the device is there, and only the blob is missing."""
+        """Returns an error if the device is lost, or None if only the blob is missing."""
         if self._is_there(number):
             return None
         path = self._devices[number].path
@@ -557,9 +570,9 @@ class NodeBlobs(Blobs):
 
     @override
     def delete(self, blob_id: BlobId) -> None:
-        """A lost device is left out: if it comes back, its garbage is removed as orphans are."""
-        # In this order: a blob that is being moved is removed at its source first, and draining
-        # looks there again when the copy has a name.
+        """Deletes a blob. If a lost device returns, its copy is later removed as an orphan."""
+        # The order matters. A blob that is being moved is deleted at its source first, and the
+        # drain checks the source again after linking the copy.
         for number in self._where(blob_id):
             try:
                 self._devices[number].blobs.delete(blob_id)
@@ -568,9 +581,10 @@ class NodeBlobs(Blobs):
 
     @override
     def list_ids(self, after: BlobId | None, limit: int) -> list[tuple[BlobId, int]]:
-        """Blobs on a lost device are left out."""
+        """Lists the blobs on all devices except lost devices."""
         lists = []
-        # A blob that is moved meanwhile is seen at one of the two places, or both.
+        # Draining devices come first, so a blob that moves during the listing is seen at least
+        # once.
         for number, device in sorted(self._devices.items(), key=lambda it: not it[1].is_draining):
             try:
                 lists.append(device.blobs.list_ids(after, limit))
@@ -585,8 +599,10 @@ class NodeBlobs(Blobs):
 
 
 class _ReaderWithCopy:
-    """A `BlobReader` of a blob that may be on two devices: a failed device is still read as long as
-    it is there, and the copy stands in for bytes that it can't read any more.
+    """A `BlobReader` for a blob that may exist on two devices.
+
+    A failed device is still read while it is present. If a read fails, the reader switches to the
+    copy.
     """
 
     __slots__ = ("_blob_id", "_blobs", "_holder", "_reader", "size_bytes")
@@ -615,7 +631,7 @@ class _ReaderWithCopy:
         try:
             return self._reader.read_cached(offset, size_bytes)
         except (CorruptionError, DeviceError):
-            return None  # `read` finds a copy, or says so
+            return None  # `read` will find a copy or raise the error.
 
     def close(self) -> None:
         """See `BlobReader.close`."""
@@ -623,7 +639,7 @@ class _ReaderWithCopy:
 
 
 class _DeviceWriter(BlobWriter):
-    """A `BlobWriter` whose failures are the device's."""
+    """A `BlobWriter` that flags its device when a write fails."""
 
     def __init__(self, blobs: NodeBlobs, number: int, writer: BlobWriter) -> None:
         self._blobs = blobs

@@ -1,5 +1,6 @@
-"""Passes over all blobs of a device or a node, in bounded steps that can be paced: compaction,
-draining, replica repair.
+"""Splits a pass over all blobs into bounded steps that can be rate-limited.
+
+Compaction, draining and replica repair use this module.
 """
 
 from __future__ import annotations
@@ -13,13 +14,13 @@ BYTES_PER_STEP: Final = 1024 * 1024
 
 
 class Passes:
-    """One pass after the other. A pass that fails isn't gone on with: the next step begins anew.
+    """Runs passes repeatedly. After a failure, the next step starts a new pass.
 
     Args:
-        begin: begins a pass, which says after each piece how many bytes that has read and written.
+        begin: Starts a pass, which yields the bytes read and written for each unit of work.
 
     Attributes:
-        is_complete: whether the last step has completed a pass.
+        is_complete: Whether the last step completed a pass.
     """
 
     def __init__(self, begin: Callable[[], Iterator[int]]) -> None:
@@ -28,7 +29,7 @@ class Passes:
         self._running: Iterator[int] | None = None
 
     def step(self) -> int:
-        """Goes on for some pieces; returns how many bytes they have read and written."""
+        """Advances the current pass and returns the number of bytes read and written."""
         running, self._running = self._running or self._begin(), None
         self.is_complete = False
         cost_bytes = 0

@@ -1,7 +1,8 @@
-"""The choice of the device for the next blob. Pure.
+"""Chooses the device for a new blob. This module performs no I/O.
 
-A device is chosen at random, with a chance of its weight times its free bytes: devices of one
-weight become full together, whatever their sizes, and no process has to know the choices of others.
+The choice is random, with a probability proportional to weight times free space. Devices of equal
+weight therefore become full at the same time regardless of size, and processes need no
+coordination.
 """
 
 from __future__ import annotations
@@ -15,15 +16,15 @@ if TYPE_CHECKING:
     from rucket.ports.random import Random
 
 ROOM_MARGIN_BYTES: Final = 2 * 1024 * 1024
-"""Room that has to be free besides a blob: for checks, directories, and other writes."""
+"""Free space required in addition to the blob, for checksums, directories and other writes."""
 
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """A device that may take a blob.
+    """A device that can accept a blob.
 
     Attributes:
-        weight: greater than 0.
+        weight: The placement weight, which must be positive.
     """
 
     number: int
@@ -37,11 +38,10 @@ def choose_device(
     random: Random,
     wanted: int | None = None,
 ) -> Candidate:
-    """One of `candidates`, of which there is at least one: that with the number `wanted`, if it has
-    room.
+    """Chooses a device from the non-empty `candidates`, preferring device `wanted` if it has space.
 
-    Devices without room for the blob are left out; if that leaves none, the one with the most room
-    is asked, so that the device itself has the last word.
+    Devices without enough free space are excluded. If that excludes all devices, the device with
+    the most free space is returned, so that the write itself decides.
     """
     needed = (size_bytes_expected or 0) + ROOM_MARGIN_BYTES
     roomy = [candidate for candidate in candidates if candidate.free_bytes >= needed]

@@ -1,12 +1,12 @@
-"""The quarantine of damaged blobs: out of reach of requests, kept for inspection.
+"""Quarantine for damaged blobs, which hides them from requests and keeps them for inspection.
 
 ::
 
-    quarantine/ID         the blob's file, renamed from where it was
-    quarantine/ID.json    the report, written first
+    quarantine/ID         the blob file, renamed from its original location
+    quarantine/ID.json    the damage report, written first
 
-A read of the object fails at once from then on, as its blob is missing. Renamed back, it is the
-same as before: blocks whose checks fit can be read.
+Reads of the object then fail immediately, because the blob is missing. Renaming the file back
+restores the previous state, in which blocks with valid checksums can be read.
 """
 
 from __future__ import annotations
@@ -31,10 +31,10 @@ _REPORT_SUFFIX = ".json"
 
 
 class FileQuarantine:
-    """The `Quarantine` of `rucket.jobs.scrubbing`. All calls block.
+    """Implements `Quarantine` from `rucket.jobs.scrubbing`. All calls block.
 
     Args:
-        directory: of the quarantine, on the same device; made when it is needed.
+        directory: The quarantine directory on the same device, created on demand.
     """
 
     def __init__(self, disk: Disk, blobs: DeviceBlobs, directory: str) -> None:
@@ -43,18 +43,18 @@ class FileQuarantine:
         self._directory = directory
 
     def holds(self, blob_id: BlobId) -> bool:
-        """Whether a blob was moved here."""
+        """Returns whether a blob is in this quarantine."""
         return blob_id.hex() in names_in(self._disk, self._directory)
 
     def isolate(self, blob_id: BlobId, report: bytes) -> str:
-        """Moves a blob here, durably, with `report` (JSON) beside it.
+        """Durably moves a blob into quarantine and stores the JSON `report` beside it.
 
         Returns:
-            Where it is now.
+            The new path of the blob.
 
         Raises:
-            FileNotFoundError: there is no such blob any more; nothing is left behind.
-            StorageFullError, DeviceError: it could not be done; the blob is where it was.
+            FileNotFoundError: The blob no longer exists. No files are left behind.
+            StorageFullError, DeviceError: The move failed, and the blob is still in place.
         """
         self._disk.make_directory(self._directory)
         target = posixpath.join(self._directory, blob_id.hex())
@@ -71,7 +71,7 @@ class FileQuarantine:
             try:
                 self._take_out(blob_id, target)
             except FileNotFoundError:
-                pass  # it is a file, as blobs moved from other devices are
+                pass  # A packed blob that came from another device is stored as a file.
             else:
                 return
         source = self._blobs.files.path(blob_id)
@@ -87,10 +87,11 @@ class FileQuarantine:
 
 
 class NodeQuarantine:
-    """The quarantines of all devices, each of its own blobs: a rename stays on a device.
+    """Combines the quarantines of all devices. Each has its own, because a rename cannot cross
+    devices.
 
     Args:
-        quarantines: by number.
+        quarantines: The quarantines, keyed by device number.
     """
 
     def __init__(
@@ -100,9 +101,9 @@ class NodeQuarantine:
         self._quarantines = quarantines
 
     def holds(self, blob_id: BlobId) -> bool:
-        """See `FileQuarantine.holds`. Of whichever device it was on."""
+        """Returns whether a blob is in the quarantine of any device."""
         for quarantine in self._quarantines.values():
-            with contextlib.suppress(DeviceError):  # a lost one says nothing
+            with contextlib.suppress(DeviceError):  # Skip lost devices.
                 if quarantine.holds(blob_id):
                     return True
         return False
@@ -110,6 +111,6 @@ class NodeQuarantine:
     def isolate(self, blob_id: BlobId, report: bytes) -> str:
         """See `FileQuarantine.isolate`."""
         quarantine = self._quarantines.get(self._device_of(blob_id))
-        if quarantine is None:  # its id names a device that was taken out since
+        if quarantine is None:  # The ID refers to a device that has been removed.
             raise FileNotFoundError(f"there is no blob {blob_id.hex()}")
         return quarantine.isolate(blob_id, report)

@@ -1,16 +1,15 @@
-"""Copying the readable blobs of a device that takes no writes, so that it can be taken out.
+"""Copies the readable blobs off a read-only device, so that the device can be removed.
 
-::
+For each referenced blob that the device should have:
 
-    each blob that rows name and the device should have
-        is there a whole copy on another device? next
-        copy, each block verified ── name and sync the copy
-        does no row name it any more? remove the copy
-        can't it be read? log it, and go on
+1. Skip the blob if another device has an intact copy.
+2. Copy the blob, verifying each block, then link and sync the copy. Log and skip an unreadable
+  blob.
+3. Remove the copy if the blob is no longer referenced.
 
-Nothing is removed from the device, which may refuse that, and clients go on reading there. So each
-blob needs only one look until the next start. Deleted blobs aren't copied, though the device may
-still have them. Killed anywhere, nothing is lost.
+Nothing is deleted from the source device, which may refuse deletes, and clients continue to read
+from it. Each blob therefore needs to be checked only once until the next start. Deleted blobs are
+not copied, even if the device still has them. A crash at any point loses nothing.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ if TYPE_CHECKING:
     from rucket.store.blobs.node_blobs import NodeBlobs
 
     BlobsByPrefix = Callable[[bytes], Iterator[bytes]]
-    """The ids that rows name among those that begin with some bytes."""
+    """Returns the referenced blob IDs that start with a prefix."""
 
 _IDS_PER_LIST: Final = 500
 _LOOK_COST_BYTES: Final = 64 * 1024
@@ -43,14 +42,14 @@ _logger = logging.getLogger(__name__)
 
 
 class DeviceRescue:
-    """Copies the blobs of a device to others, in steps. Blocks; one thread at a time.
+    """Copies a device's blobs to other devices in bounded steps. Blocking and not thread-safe.
 
     Args:
-        source: its blobs; no process writes new ones to it.
-        named_blobs: the blobs that rows name, from the index.
+        source: The blobs of the device. No process may write new blobs to the device.
+        named_blobs: Looks up the referenced blobs in the index.
 
     Attributes:
-        is_complete: whether other devices have all blobs that rows name.
+        is_complete: Whether all referenced blobs exist on other devices.
     """
 
     def __init__(
@@ -73,15 +72,15 @@ class DeviceRescue:
         self._running: Iterator[int] = iter(())
 
     def step(self) -> int:
-        """Does a bounded piece of work.
+        """Performs a bounded amount of work.
 
         Returns:
-            How many bytes it has read and written; 0 when each blob was looked at.
+            The number of bytes read and written, or 0 when every blob has been checked.
 
         Raises:
-            CorruptionError: rows can't be read; it begins again.
-            DeviceError: no other device takes blobs. The next step goes on with the same one.
-            StorageFullError: the others have no room. Likewise.
+            CorruptionError: Index rows cannot be read. The next step starts over.
+            DeviceError: No other device accepts blobs. The next step retries the same blob.
+            StorageFullError: The other devices are full. The next step retries the same blob.
         """
         cost_bytes = 0
         while cost_bytes < BYTES_PER_STEP:
@@ -111,8 +110,9 @@ class DeviceRescue:
         return True
 
     def _list(self) -> Iterator[BlobId]:
-        """The blobs that rows name and the device should have: the ones first written to it, and
-        others that are there, of drained devices.
+        """Yields the referenced blobs that the device should have.
+
+        These are the blobs first written to the device, and blobs moved there from drained devices.
         """
         prefixes = tuple(bytes([kind, self._number]) for kind in BlobKind)
         for prefix in prefixes:
@@ -137,7 +137,7 @@ class DeviceRescue:
         )
 
     def _leave_blob(self, blob_id: BlobId, why: Exception) -> None:
-        if self._is_named(blob_id):  # else it was deleted meanwhile
+        if self._is_named(blob_id):  # Otherwise, the blob was deleted in the meantime.
             self._leave(f"blob {blob_id.hex()}", why)
 
     def _rescue(self, blob_id: BlobId) -> Iterator[int]:
@@ -159,11 +159,13 @@ class DeviceRescue:
             reader.close()
         if self._is_named(blob_id):
             self._observer.moved(reader.size_bytes)
-        else:  # deleted meanwhile, maybe before the copy had a name to be deleted by
+        else:  # The blob was deleted during the copy, possibly before the copy was linked.
             removal.remove_device_copies(self._others, self._number, blob_id)
 
     def _is_elsewhere(self, blob_id: BlobId) -> Generator[int, None, bool]:
-        """Whether another device has a whole copy: a crash may have left one that isn't."""
+        """Returns whether another device has an intact copy. A crash may have left a partial
+        copy.
+        """
         copy = self._others.open_elsewhere(blob_id, self._number)
         if copy is None:
             return False
@@ -179,8 +181,9 @@ class DeviceRescue:
 
 
 def _reading(reader: BlobReader, blob_id: BlobId) -> Callable[[int, int], bytes]:
-    """Reads a blob; unreadable bytes count as damaged, and aren't taken for a failure of the device
-    that the copy goes to.
+    """Returns a read function that reports I/O errors as corruption.
+
+    This keeps source errors from being attributed to the destination device.
     """
 
     def read(offset: int, size_bytes: int) -> bytes:

@@ -1,4 +1,4 @@
-"""Reading a run of bytes whose blocks have checks. No byte leaves unverified. Blocks."""
+"""Blocking reads of data with per-block checksums. Every byte is verified before it is returned."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ Data = TypeVar("Data", bytes, "Buffer")
 
 
 def block_checks(data: Buffer, block_size_bytes: int) -> tuple[int, ...]:
-    """A CRC32C for each block of `data`; the last one may be short."""
+    """Returns the CRC32C of each block of `data`. The last block may be short."""
     view = memoryview(data)
     starts = range(0, len(view), block_size_bytes)
     return tuple([crc32c(view[start : start + block_size_bytes]) for start in starts])
 
 
 class BlockChecks:
-    """The checks of data that comes piece by piece.
+    """Computes block checksums incrementally.
 
     Args:
-        block_size_bytes: of all blocks but the last.
+        block_size_bytes: The size of every block except the last.
     """
 
     __slots__ = ("_block_crc", "_block_size_bytes", "_checks", "size_bytes")
@@ -39,7 +39,7 @@ class BlockChecks:
         self.size_bytes = 0
 
     def update(self, data: Buffer) -> None:
-        """Takes the next piece."""
+        """Adds the next chunk of data."""
         view = memoryview(data)
         start = 0
         while start < len(view):
@@ -53,17 +53,17 @@ class BlockChecks:
         self.size_bytes += len(view)
 
     def all(self) -> list[int]:
-        """A CRC32C for each block so far; the last one may be short."""
+        """Returns the CRC32C of each block so far. The last block may be short."""
         if self.size_bytes % self._block_size_bytes:
             return [*self._checks, self._block_crc]
         return list(self._checks)
 
 
 class VerifiedBlocks:
-    """`size_bytes` bytes of a file, from byte `start` on.
+    """Reads and verifies the `size_bytes` bytes of a file that begin at offset `start`.
 
     Args:
-        checks: the CRC32C of each block; the last block may be short.
+        checks: The CRC32C of each block. The last block may be short.
     """
 
     __slots__ = ("_block_size_bytes", "_checks", "_file", "_name", "_start", "size_bytes")
@@ -85,24 +85,24 @@ class VerifiedBlocks:
         self._name = name
 
     def read(self, offset: int, size_bytes: int) -> bytes:
-        """Exactly `size_bytes` bytes from `offset` on.
+        """Reads exactly `size_bytes` bytes, starting at `offset`.
 
         Raises:
-            CorruptionError: one of their blocks isn't what was written.
-            DeviceError: it can't be read.
+            CorruptionError: A block in the range is corrupt.
+            DeviceError: The file cannot be read.
         """
         first, end = self.whole_blocks(offset, size_bytes)
         data = self._file.read_at(self._start + first, end - first)
         return self.verified(data, first, end, offset, size_bytes)
 
     def read_cached(self, offset: int, size_bytes: int) -> Buffer | None:
-        """As `read`, but None where that would have to wait for the device."""
+        """Like `read`, but returns None if the read would have to wait for the device."""
         first, end = self.whole_blocks(offset, size_bytes)
         data = self._file.read_cached_at(self._start + first, end - first)
         return None if data is None else self.verified(data, first, end, offset, size_bytes)
 
     def whole_blocks(self, offset: int, size_bytes: int) -> tuple[int, int]:
-        """The beginning and end of the blocks that a range touches."""
+        """Returns the start and end offsets of a range, expanded to block boundaries."""
         assert offset >= 0
         assert offset + size_bytes <= self.size_bytes
         block = self._block_size_bytes
@@ -110,10 +110,11 @@ class VerifiedBlocks:
         return offset // block * block, min(end, self.size_bytes)
 
     def verified(self, data: Data, first: int, end: int, offset: int, size_bytes: int) -> Data:
-        """The range out of the blocks from `first` to `end`, which `data` should be.
+        """Verifies `data`, which holds the blocks from `first` to `end`, and returns the requested
+        range.
 
         Raises:
-            CorruptionError: it isn't.
+            CorruptionError: The data is truncated or has a checksum mismatch.
         """
         if len(data) != end - first:
             raise CorruptionError(self._name, f"it ends at byte {first + len(data)}")

@@ -1,18 +1,19 @@
-r"""The bytes of a checkpoint: all rows of the index at one position of the log. Pure.
+r"""Binary format of a checkpoint, which contains all index rows at a given WAL position. No I/O.
 
-It doesn't depend on the engine that holds the rows, so that any can be filled from it, and two
-indexes hold the same exactly if their checkpoints are the same bytes. All numbers are
+The format is independent of the storage engine, so any engine can be loaded from a checkpoint. Two
+indexes have the same content if and only if their checkpoints are byte-identical. All numbers are
 little-endian.
 
     header    magic "RKTCKPT\0", format_version u16, zero u16, zero u32, position u64, hlc u64,
-              crc u32 over all before it
+              crc u32 over the preceding bytes
     frame     magic "RKCF", payload_size u32, row_count u32, chain u32,
-              crc u32 over (all of the frame's header before it, payload), payload
+              crc u32 over (preceding header fields, payload), payload
     row       table u8, key_size u32, value_size u32, attachment_size u32, key, value, attachment
-    trailer   magic "RKCE", chain u32, frame_count u64, row_count u64, crc u32 over all before it
+    trailer   magic "RKCE", chain u32, frame_count u64, row_count u64,
+              crc u32 over the preceding bytes
 
-Rows stand in the order of (table, key). `chain` is the crc of the frame before: of the header for
-the first frame. So a frame that is missing, doubled or of another checkpoint doesn't fit.
+Rows are sorted by (table, key). `chain` is the CRC of the previous frame, or of the header for the
+first frame. The chain detects frames that are missing, duplicated or from another checkpoint.
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ FRAME_HEADER_SIZE_BYTES: Final = _FRAME.size + _CRC.size
 TRAILER_SIZE_BYTES: Final = _TRAILER.size + _CRC.size
 
 TableRow = tuple[Table, bytes, bytes, bytes]
-"""A table, and a key, value and attachment (empty if it has none) in it."""
+"""A row as (table, key, value, attachment). The attachment is empty if the row has none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,14 +54,14 @@ class CheckpointHeader:
     """The header of a checkpoint.
 
     Attributes:
-        position: the sequence number of the newest record of the log that the rows show.
+        position: Sequence number of the newest WAL record that the rows reflect.
     """
 
     position: int
     hlc: int
 
     def encode(self) -> bytes:
-        """The header's bytes."""
+        """Encodes the header."""
         packed = _HEADER.pack(
             _HEADER_MAGIC, CHECKPOINT_FORMAT_VERSION, 0, 0, self.position, self.hlc
         )
@@ -80,24 +81,24 @@ class FrameHeader:
 
 @dataclass(frozen=True, slots=True)
 class Trailer:
-    """The end of a whole checkpoint."""
+    """The trailer that ends a complete checkpoint."""
 
     chain: int
     frame_count: int
     row_count: int
 
     def encode(self) -> bytes:
-        """The trailer's bytes."""
+        """Encodes the trailer."""
         packed = _TRAILER.pack(_TRAILER_MAGIC, self.chain, self.frame_count, self.row_count)
         return packed + _CRC.pack(crc32c(packed))
 
 
 def decode_header(data: bytes, name: str) -> CheckpointHeader:
-    """The header at the beginning of the checkpoint `name`.
+    """Decodes the header at the start of the checkpoint `name`.
 
     Raises:
-        UnknownFormatError: a newer Rucket wrote it.
-        CorruptionError: it isn't what was written.
+        UnknownFormatError: The checkpoint was written by a newer version of Rucket.
+        CorruptionError: The header is corrupt.
     """
     if len(data) < HEADER_SIZE_BYTES or not data.startswith(_HEADER_MAGIC):
         raise CorruptionError(name, "it doesn't begin with the header of a checkpoint")
@@ -110,12 +111,12 @@ def decode_header(data: bytes, name: str) -> CheckpointHeader:
 
 
 def header_chain(header: CheckpointHeader) -> int:
-    """The crc that the first frame is chained to."""
+    """Returns the CRC to which the first frame is chained."""
     return crc32c(header.encode()[: _HEADER.size])
 
 
 def encode_frame(rows: Sequence[TableRow], chain: int) -> tuple[bytes, int]:
-    """The bytes of a frame, and its crc, to which the next one is chained."""
+    """Encodes a frame. Returns the bytes and the CRC to which the next frame is chained."""
     pieces: list[bytes] = []
     for table, key, value, attachment in rows:
         pieces += (_ROW.pack(table, len(key), len(value), len(attachment)), key, value, attachment)
@@ -126,10 +127,10 @@ def encode_frame(rows: Sequence[TableRow], chain: int) -> tuple[bytes, int]:
 
 
 def decode_frame_header(data: bytes, name: str) -> FrameHeader | None:
-    """The header of a frame; None where the trailer stands instead.
+    """Decodes a frame header. Returns None if `data` starts with the trailer instead.
 
     Raises:
-        CorruptionError: it is neither.
+        CorruptionError: The data is neither a frame header nor the trailer.
     """
     if data.startswith(_TRAILER_MAGIC):
         return None
@@ -141,11 +142,11 @@ def decode_frame_header(data: bytes, name: str) -> FrameHeader | None:
 
 
 def decode_rows(header: FrameHeader, payload: bytes, name: str) -> list[TableRow]:
-    """The rows of a frame.
+    """Decodes the rows of a frame.
 
     Raises:
-        UnknownFormatError: some are of a table that a newer Rucket has.
-        CorruptionError: they aren't what was written.
+        UnknownFormatError: A row belongs to a table from a newer version of Rucket.
+        CorruptionError: The frame is corrupt.
     """
     if crc32c(payload, header.header_crc) != header.crc:
         raise CorruptionError(name, "the check of a frame doesn't fit")
@@ -176,10 +177,10 @@ def decode_rows(header: FrameHeader, payload: bytes, name: str) -> list[TableRow
 
 
 def decode_trailer(data: bytes, name: str) -> Trailer:
-    """The trailer.
+    """Decodes the trailer.
 
     Raises:
-        CorruptionError: it isn't what was written.
+        CorruptionError: The trailer is corrupt.
     """
     if len(data) != TRAILER_SIZE_BYTES or not data.startswith(_TRAILER_MAGIC):
         raise CorruptionError(name, "it doesn't end with the trailer of a checkpoint")

@@ -1,7 +1,8 @@
-"""Checkpoints as files: writing, reading and listing them.
+"""Writes, reads and lists checkpoint files.
 
-A checkpoint is written aside (``*.new``), synced, renamed, and its name is synced: a file with the
-name of a checkpoint is whole, unless its device has damaged it since.
+A checkpoint is written to a temporary file (``*.new``), synced and renamed, and then the directory
+is synced. A file with a checkpoint name is therefore complete, unless the device has since
+corrupted it.
 """
 
 from __future__ import annotations
@@ -46,11 +47,11 @@ _ROWS_PER_SCAN: Final = 500
 
 @dataclass(frozen=True, slots=True)
 class CheckpointFile:
-    """A checkpoint that has a name.
+    """A completed checkpoint file.
 
     Attributes:
-        position: the newest record of the log that it shows.
-        row_count: how many rows it says it holds.
+        position: Sequence number of the newest WAL record that the checkpoint includes.
+        row_count: Number of rows, according to the trailer.
     """
 
     path: str
@@ -61,22 +62,23 @@ class CheckpointFile:
 
 
 def no_pace(size_bytes: int) -> None:
-    """No pace, for callers that needn't go slowly."""
+    """A pacing callback that does nothing, for callers that need no rate limit."""
 
 
 def write_checkpoint(
     disk: Disk, directory: str, snapshot: Snapshot, pace: Pace = no_pace
 ) -> CheckpointFile:
-    """Writes the rows of `snapshot`. Blocks for long; durable when it returns.
+    """Writes all rows of `snapshot` as a checkpoint. May block for a long time. Durable on return.
 
     Args:
-        directory: made where it is missing.
-        snapshot: is read from its first row to its last.
-        pace: is told how many bytes were written since the last call; may wait, or raise to end it.
+        directory: The checkpoint directory, created if necessary.
+        snapshot: The index snapshot, which is read in full.
+        pace: Called with the number of bytes written since the last call. May sleep, or raise to
+            abort.
 
     Raises:
-        CorruptionError: a row isn't what was written.
-        StorageFullError, DeviceError: it can't be written. Nothing is left behind.
+        CorruptionError: An index row is corrupt.
+        StorageFullError, DeviceError: The checkpoint cannot be written. No files are left behind.
     """
     position, _ = applied_position(snapshot)
     disk.make_directory(directory)
@@ -84,7 +86,7 @@ def write_checkpoint(
 
 
 def write_dump(disk: Disk, path: str, snapshot: Snapshot, pace: Pace = no_pace) -> CheckpointFile:
-    """Writes a checkpoint as the file `path`; as `write_checkpoint`."""
+    """Like `write_checkpoint`, but writes to the given `path`."""
     position, hlc = applied_position(snapshot)
     unfinished = path + UNFINISHED_SUFFIX
     with suppress(FileNotFoundError):
@@ -118,7 +120,7 @@ def _rows(snapshot: Snapshot) -> Iterator[list[TableRow]]:
 def _write(
     file: File, header: CheckpointHeader, batches: Iterator[list[TableRow]], pace: Pace
 ) -> tuple[int, int]:
-    """How many rows and bytes."""
+    """Writes the checkpoint and returns the number of rows and bytes written."""
     file.write_at(0, [header.encode()])
     offset, chain = HEADER_SIZE_BYTES, header_chain(header)
     frame_count = row_count = 0
@@ -134,7 +136,7 @@ def _write(
 
 
 def _frames(batches: Iterator[list[TableRow]]) -> Iterator[list[TableRow]]:
-    """Rows for about `_FRAME_SIZE_BYTES` at a time."""
+    """Groups rows into frames of about `_FRAME_SIZE_BYTES`."""
     rows: list[TableRow] = []
     size_bytes = 0
     for batch in batches:
@@ -149,13 +151,14 @@ def _frames(batches: Iterator[list[TableRow]]) -> Iterator[list[TableRow]]:
 
 
 def read_checkpoint(disk: Disk, path: str, pace: Pace = no_pace) -> Iterator[list[TableRow]]:
-    """All rows of a checkpoint, in order, every byte verified; rows yielded before damage is found
-    are not to be used.
+    """Yields all rows of a checkpoint in order, verifying every byte.
+
+    If an error is raised, the caller must discard the rows that were already yielded.
 
     Raises:
-        FileNotFoundError: there is none.
-        UnknownFormatError: a newer Rucket wrote it.
-        CorruptionError: it isn't what was written.
+        FileNotFoundError: The checkpoint does not exist.
+        UnknownFormatError: The checkpoint was written by a newer version of Rucket.
+        CorruptionError: The checkpoint is corrupt.
     """
     with closing(disk.open(path)) as file:
         yield from _read(file, path, pace)
@@ -186,17 +189,17 @@ def _read(file: File, path: str, pace: Pace) -> Iterator[list[TableRow]]:
 
 
 def verify_checkpoint(disk: Disk, path: str, pace: Pace = no_pace) -> None:
-    """Reads a checkpoint to its end; raises as `read_checkpoint` does."""
+    """Reads and verifies a whole checkpoint. Raises the same errors as `read_checkpoint`."""
     for _ in read_checkpoint(disk, path, pace):
         pass
 
 
 def look_at_checkpoint(disk: Disk, path: str) -> CheckpointFile:
-    """The description of a checkpoint, from its header and trailer; `verify_checkpoint` reads all
-    between.
+    """Describes a checkpoint from its header and trailer. Use `verify_checkpoint` to check the
+    rows.
 
     Raises:
-        FileNotFoundError, UnknownFormatError, CorruptionError: as `read_checkpoint`.
+        FileNotFoundError, UnknownFormatError, CorruptionError: See `read_checkpoint`.
     """
     with closing(disk.open(path)) as file:
         size_bytes = file.size_bytes()
@@ -207,7 +210,7 @@ def look_at_checkpoint(disk: Disk, path: str) -> CheckpointFile:
 
 
 def list_checkpoints(disk: Disk, directory: str) -> list[CheckpointFile]:
-    """The checkpoints with whole headers and trailers, oldest first."""
+    """Returns the checkpoints that have an intact header and trailer, oldest first."""
     found: list[CheckpointFile] = []
     for name in names_in(disk, directory):
         if name.endswith(SUFFIX):

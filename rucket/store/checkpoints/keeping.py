@@ -1,7 +1,7 @@
-"""The checkpoints of a node: two are kept, and the log from the older one on.
+"""Checkpoint retention. A node keeps two checkpoints and the WAL since the older checkpoint.
 
-So the index can always be built again, even if the newer one turns out to be damaged. A node that
-has fewer than two keeps all of its log.
+The index can therefore be rebuilt even if the newer checkpoint turns out to be damaged. A node with
+fewer than two checkpoints keeps its entire WAL.
 """
 
 from __future__ import annotations
@@ -34,16 +34,14 @@ _logger = logging.getLogger(__name__)
 
 
 class LogNeededByCheckpoints:
-    """The first record that checkpoints need of the log: a bound of `Store`."""
+    """Reports to `Store` which part of the WAL must be retained for the checkpoints."""
 
     def __init__(self, disk: Disk, directory: str) -> None:
         self._disk = disk
         self._directory = directory
 
     def first_needed(self) -> int:
-        """The sequence number behind the older of the two newest checkpoints; 1 while there
-        aren't two.
-        """
+        """Returns the first record after the second-newest checkpoint, or 1 if there is none."""
         checkpoints = list_checkpoints(self._disk, self._directory)
         if len(checkpoints) < KEPT_COUNT:
             return 1
@@ -51,8 +49,9 @@ class LogNeededByCheckpoints:
 
 
 def forget_checkpoints_after(disk: Disk, directory: str, position: int) -> None:
-    """Removes checkpoints that show records which are lost, or given up: others will get their
-    numbers. Durable on return.
+    """Durably removes the checkpoints that are newer than `position`.
+
+    Such checkpoints include lost or discarded records whose sequence numbers will be reused.
     """
     lost = [each for each in list_checkpoints(disk, directory) if each.position > position]
     for checkpoint in lost:
@@ -65,12 +64,12 @@ def forget_checkpoints_after(disk: Disk, directory: str, position: int) -> None:
 
 
 class CheckpointKeeper:
-    """Makes checkpoints and lets go of old ones. All calls block.
+    """Creates checkpoints and removes old checkpoints. All calls block.
 
     Args:
-        directory: of the checkpoints; made when it is needed.
-        index: its alone: a checkpoint is one long transaction.
-        pace: see `write_checkpoint`.
+        directory: The checkpoint directory, created on demand.
+        index: A dedicated reader, because a checkpoint is a single long transaction.
+        pace: See `write_checkpoint`.
     """
 
     def __init__(
@@ -82,16 +81,17 @@ class CheckpointKeeper:
         self._pace = pace
 
     def newest_position(self) -> int:
-        """The position of the newest checkpoint; 0 if there is none."""
+        """Returns the position of the newest checkpoint, or 0 if there is none."""
         checkpoints = list_checkpoints(self._disk, self._directory)
         return checkpoints[-1].position if checkpoints else 0
 
     def take(self) -> CheckpointFile:
-        """Makes a checkpoint, durably, then removes older ones that are no longer kept.
+        """Creates a durable checkpoint, then removes the checkpoints that are no longer needed.
 
         Raises:
-            CorruptionError: a row of the index isn't what was written.
-            StorageFullError, DeviceError: it can't be written; earlier ones stay.
+            CorruptionError: An index row is corrupt.
+            StorageFullError, DeviceError: The checkpoint cannot be written. Earlier checkpoints are
+                kept.
         """
         with self._index.snapshot() as snapshot:
             checkpoint = write_checkpoint(self._disk, self._directory, snapshot, self._take_room)
@@ -106,7 +106,9 @@ class CheckpointKeeper:
         self._pace(size_bytes)
 
     def _let_go(self) -> None:
-        """Removes all but the newest two, and nothing before two have been read to their ends."""
+        """Removes older checkpoints, but only after two newer checkpoints have been fully
+        verified.
+        """
         whole: list[CheckpointFile] = []
         for checkpoint in reversed(list_checkpoints(self._disk, self._directory)):
             if len(whole) == KEPT_COUNT:

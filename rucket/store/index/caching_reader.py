@@ -1,12 +1,12 @@
-"""Reading rows that are read again and again without asking the index.
+"""A per-process cache of frequently read index rows.
 
-To take a snapshot and to find two rows in it was a third of what a small GET cost: its locks are
-shared with other processes, and SQLite's code and pages are never at hand. So a process keeps some
-of the rows that it has read, and looks at `RowStamps` whether they are still true.
+Taking a snapshot and looking up two rows accounted for a third of the cost of a small GET, because
+SQLite's locks are shared between processes and its code and pages are rarely in the CPU cache. Each
+process therefore caches rows and validates them against `RowStamps`.
 
-All rows that a `read` takes from memory were read before it began and haven't changed when they are
-taken, so they are the rows of one moment: that when it began. Where one is missing, all is read
-again, from a snapshot.
+Every cached row that a `read` uses was loaded before the `read` began and is still unchanged. The
+rows therefore form a consistent snapshot as of the start of the `read`. After any cache miss, the
+whole `read` is repeated on a real snapshot.
 """
 
 from __future__ import annotations
@@ -27,19 +27,19 @@ T = TypeVar("T")
 SIZE_BYTES_MAX: Final = 16 * 1024 * 1024
 _ROW_SIZE_BYTES_MAX: Final = 32 * 1024
 _OVERHEAD_BYTES: Final = 400
-"""Python's memory for a row beside its bytes."""
+"""Python's memory overhead per cached row."""
 
 
 class _NotRememberedError(Exception):
-    """A row has to be looked for in the index."""
+    """A cache miss. The row must be read from the index."""
 
 
 class RememberingReader:
-    """The `IndexReader` port, for one thread.
+    """A caching `IndexReader` for a single thread.
 
     Args:
-        stamps: say which of them have changed; `StampingIndex` writes them.
-        size_bytes_max: of the rows that are kept.
+        stamps: Indicates which rows have changed. Written by `StampingIndex`.
+        size_bytes_max: Maximum total size of the cached rows.
     """
 
     def __init__(
@@ -61,15 +61,17 @@ class RememberingReader:
 
 
 class _RememberedRows:
-    """The `Snapshot` port over remembered rows: two generations, of which the older one goes as a
-    whole when the younger one is full.
+    """A `Snapshot` over the cached rows.
+
+    The cache has two generations. The old generation is dropped when the young generation is full.
     """
 
     def __init__(self, stamps: RowStamps, size_bytes_max: int) -> None:
         self._words = stamps.words
         self._generation_size_bytes_max = size_bytes_max // 2
         self._size_bytes = 0
-        # Of each row: the word of its group, `RowStamps.newest` at that time, value, attachment.
+        # Each entry holds the group's word index, `RowStamps.newest` at load time, the value and
+        # the attachment.
         self._young: dict[tuple[Table, bytes], tuple[int, int, bytes, bytes | None]] = {}
         self._old: dict[tuple[Table, bytes], tuple[int, int, bytes, bytes | None]] = {}
 
@@ -108,7 +110,7 @@ class _RememberedRows:
         raise _NotRememberedError
 
     def remember(self, table: Table, key: bytes, row: tuple[int, int, bytes, bytes | None]) -> None:
-        """Keeps a row for a while, if it isn't a large one."""
+        """Caches a row unless it is too large."""
         size_bytes = _OVERHEAD_BYTES + len(key) + len(row[2]) + len(row[3] or b"")
         if size_bytes > _ROW_SIZE_BYTES_MAX:
             return
@@ -120,7 +122,7 @@ class _RememberedRows:
 
 
 class _RememberedSnapshot:
-    """The `Snapshot` port over one of the index, whose rows are remembered."""
+    """A `Snapshot` that reads from the index and fills the cache."""
 
     def __init__(self, snapshot: Snapshot, rows: _RememberedRows, newest: int) -> None:
         self._snapshot = snapshot

@@ -1,13 +1,12 @@
-"""Reading an index that isn't in memory without holding up a gateway.
+"""Offloads index reads to threads while the index is not in the page cache.
 
-All requests of a gateway look at the index on one thread: a look takes microseconds, unless a page
-has to come from the disk. So as long as pages do, others fetch them first::
+A gateway normally reads the index on its event loop, because a lookup takes only microseconds
+unless a page must come from disk. After startup, and whenever a lookup on the loop causes disk I/O,
+rows are prefetched in worker threads. Lookups return to the loop after a few seconds without disk
+I/O.
 
-    start, or a look on the loop had to read from the disk ──> rows are looked at in threads
-    no look had to for a few seconds ──────────────────────> on the loop
-
-At most one look holds the loop up each time the index has left the memory. Other reads of the loop
-from disks, as of blobs that weren't in memory, don't count.
+At most one lookup therefore stalls the loop each time the index is evicted from memory. Other disk
+reads on the loop, such as blob reads, do not trigger offloading.
 """
 
 from __future__ import annotations
@@ -30,15 +29,15 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 COLD_S = 5.0
-"""How long nothing may have come from the disk until the index counts as being in memory."""
+"""The index counts as cached after this many seconds without a disk read."""
 
 
 class SqlitePatientReader:
-    """The `PatientReader` port.
+    """Implements the `PatientReader` port.
 
     Args:
-        open_reader: a connection for one thread more.
-        disk_read_count: how much the calling thread has read from disks.
+        open_reader: Opens a connection for an additional thread.
+        disk_read_count: Returns the disk read counter of the calling thread.
     """
 
     def __init__(
@@ -58,7 +57,7 @@ class SqlitePatientReader:
         return self._clock.monotonic_s() < self._cold_until_s
 
     def watch(self, index: IndexReader) -> IndexReader:
-        """The index for reads on the loop, which are watched."""
+        """Wraps an index reader for the event loop, so that its disk reads are detected."""
         return _WatchedReader(index, self)
 
     def read(self, find: Callable[[ReadSnapshot], T]) -> T:
@@ -73,14 +72,16 @@ class SqlitePatientReader:
         return found
 
     def look_ended(self, count: int) -> None:
-        """Notes whether a look has waited for the disk: `count` is from before it."""
+        """Marks the index as uncached if the disk read counter has changed from `count`."""
         if self.disk_read_count() != count:
             self._cold_until_s = self._clock.monotonic_s() + COLD_S
 
 
 class _WatchedReader(IndexReader):
-    """The `IndexReader` port, for one thread. Every request looks at the index, so that this is the
-    context of all its snapshots as well.
+    """An `IndexReader` for a single thread that detects disk reads.
+
+    Every request takes a snapshot, so this object also serves as the snapshot context manager to
+    avoid an allocation.
     """
 
     def __init__(self, index: IndexReader, patient: SqlitePatientReader) -> None:

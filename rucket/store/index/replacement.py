@@ -1,15 +1,15 @@
-"""Putting a new index in the place of an old one, so that a crash leaves the one or the other.
+"""Atomically replaces the index, so that a crash leaves either the old or the new index.
 
-The new index is one file, complete and closed, so that nothing of it is in a WAL. ::
+The new index is a single complete, closed file with no SQLite WAL. ::
 
-    rebuilding.db ──complete, synced──> rebuilt.db        from here on it is the index
-    index.db-wal  ──> replaced.db-wal                     the new one must never meet the old WAL
+    rebuilding.db ──complete, synced──> rebuilt.db        commit point
+    index.db-wal  ──> replaced.db-wal                     the new index must not see the old WAL
     index.db      ──> replaced.db
     rebuilt.db    ──> index.db
     replaced.*    removed
 
-`finish_replacement` comes before every opening of an index: a replacement that a crash cut off
-before ``rebuilt.db`` had its name is removed, a later one is finished.
+`finish_replacement` runs before the index is opened. It rolls back a replacement that was
+interrupted before the commit point, and completes a replacement that was interrupted later.
 """
 
 from __future__ import annotations
@@ -35,17 +35,17 @@ def unfinished_path(index_path: str) -> str:
 
 
 def discard_unfinished(disk: Disk, index_path: str) -> None:
-    """Removes a new index that isn't complete, if there is one."""
+    """Removes an incomplete new index, if any."""
     _remove(disk, unfinished_path(index_path))
 
 
 def replace_index(disk: Disk, index_path: str) -> None:
-    """Makes the complete, closed index at `unfinished_path` the index. Durable on return.
+    """Installs the complete, closed index at `unfinished_path`. Durable on return.
 
     Raises:
-        CorruptionError: it is not closed: a WAL is beside it.
-        StorageFullError, DeviceError: the disk doesn't let us; the next call, or
-            `finish_replacement`, goes on.
+        CorruptionError: The new index was not closed and still has a SQLite WAL.
+        StorageFullError, DeviceError: A disk operation failed. Another call or `finish_replacement`
+            resumes the replacement.
     """
     directory = posixpath.dirname(index_path)
     unfinished = unfinished_path(index_path)
@@ -58,7 +58,7 @@ def replace_index(disk: Disk, index_path: str) -> None:
 
 
 def finish_replacement(disk: Disk, index_path: str) -> None:
-    """Finishes an interrupted `replace_index`; harmless where there is none. No server runs."""
+    """Completes an interrupted `replace_index`, if any. The server must not be running."""
     directory = posixpath.dirname(index_path)
     try:
         names = disk.list_directory(directory)
@@ -67,7 +67,7 @@ def finish_replacement(disk: Disk, index_path: str) -> None:
     finished = posixpath.join(directory, _FINISHED)
     replaced = posixpath.join(directory, _REPLACED)
     if _FINISHED in names:
-        # Nothing of the old one is touched before the name of the new one is durable.
+        # The old index must not be touched until the rename of the new index is durable.
         disk.sync_directory(directory)
         for suffix in _SQLITE_SUFFIXES:
             with suppress(FileNotFoundError):

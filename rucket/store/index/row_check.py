@@ -1,8 +1,9 @@
-"""The check that ends every value and every attachment of the index. Pure.
+"""The checksum that ends every value and attachment in the index. No I/O.
 
-It covers all that damaged pages could confuse: which table a row belongs to, whether it is a value
-or an attachment, and where its key ends. That of an attachment covers the check of the value it was
-written with, too: so it belongs to one row as it was written once, wherever it is stored.
+The checksum covers everything that damaged pages could mix up: the table, whether the data is a
+value or an attachment, and the length of the key. An attachment's checksum also covers the checksum
+of its value. This binds the attachment to a specific version of a row, wherever the attachment is
+stored.
 """
 
 from __future__ import annotations
@@ -17,37 +18,41 @@ from rucket.ports.index import Row, Table
 _CRC: Final = struct.Struct("<I")
 CHECK_SIZE_BYTES: Final = _CRC.size
 _VALUE_SEEDS: Final = {table: crc32c(bytes([table, 0])) for table in Table}
-_KEY_SIZE_BYTES_MAX: Final = 4096  # twice that of an object, each of its zeros written as two bytes
+# Twice the longest object key, because each zero byte is escaped as two bytes.
+_KEY_SIZE_BYTES_MAX: Final = 4096
 
-# The CRC over bytes and their own CRC is the same for any bytes; with the key's length in it, it is
-# one constant for each length. So one look at a whole row tells whether its check fits.
+# The CRC of any data followed by its own CRC is a constant. With the key length mixed in, there is
+# one constant per length, so a single pass over a row verifies its checksum.
 _RESIDUES: Final = [crc32c(_CRC.pack(size_bytes)) for size_bytes in range(_KEY_SIZE_BYTES_MAX)]
 _ATTACHMENT_SEEDS: Final = {table: crc32c(bytes([table, 1])) for table in Table}
 
 
 def value_with_check(table: Table, key: bytes, content: bytes) -> bytes:
-    """The stored form of a value."""
+    """Returns the stored form of a value, with its checksum appended."""
     return content + _CRC.pack(crc32c(key + content, _VALUE_SEEDS[table]) ^ len(key))
 
 
 def attachment_with_check(table: Table, key: bytes, stored_value: bytes, content: bytes) -> bytes:
-    """The stored form of the attachment of a row whose value is stored as `stored_value`."""
+    """Returns the stored form of an attachment, bound to the row's `stored_value`."""
     seed = crc32c(key + stored_value[-_CRC.size :], _ATTACHMENT_SEEDS[table])
     return content + _CRC.pack(crc32c(content, seed) ^ len(key))
 
 
 def checked_value(table: Table, key: bytes, stored: bytes) -> bytes:
-    """The value that is stored at `key`. Where SQLite's own bytes are damaged, key and content may
-    come as values of any type.
+    """Verifies the value stored at `key` and returns it without the checksum.
+
+    If SQLite's own structures are damaged, `key` and `stored` may have any type.
 
     Raises:
-        CorruptRowError: it isn't what was written.
+        CorruptRowError: The row is corrupt.
     """
     return _checked(table, key, b"", stored, _VALUE_SEEDS[table])
 
 
 def checked_values(table: Table, rows: list[Row]) -> list[Row]:
-    """As `checked_value`, for the thousand rows of a scan: the work for each is in C."""
+    """Like `checked_value`, but optimized for a scan of many rows by doing the per-row work in
+    C.
+    """
     seed = _VALUE_SEEDS[table]
     try:
         fit = [crc32c(key + stored, seed) == _RESIDUES[len(key)] for key, stored in rows]
@@ -55,19 +60,20 @@ def checked_values(table: Table, rows: list[Row]) -> list[Row]:
         fit = [False]
     if all(fit):
         return [(key, stored[: -_CRC.size]) for key, stored in rows]
-    return [(key, checked_value(table, key, stored)) for key, stored in rows]  # says which it is
+    # The slow path identifies the corrupt row.
+    return [(key, checked_value(table, key, stored)) for key, stored in rows]
 
 
 def checked_attachment(table: Table, key: bytes, stored_value: bytes, stored: bytes) -> bytes:
-    """The attachment of the row at `key` whose value, which fits its check, is stored as
-    `stored_value`; as `checked_value`.
+    """Like `checked_value`, for the attachment of a row whose `stored_value` is already
+    verified.
     """
     binding = stored_value[-_CRC.size :]
     return _checked(table, key, binding, stored, _ATTACHMENT_SEEDS[table])
 
 
 def missing_attachment(table: Table, key: bytes) -> CorruptRowError:
-    """The error for a row whose attachment should be stored apart, but can't be found there."""
+    """Returns the error for a row whose separately stored attachment is missing."""
     return _corrupt_row(table, key, "has an attachment that isn't there")
 
 
@@ -76,7 +82,7 @@ def _checked(table: Table, key: bytes, binding: bytes, stored: bytes, seed: int)
         if crc32c(key + binding + stored, seed) == _RESIDUES[len(key)]:
             return stored[: -_CRC.size]
     except (TypeError, IndexError):
-        pass  # no bytes, or a key longer than any: looked at more closely
+        pass  # The data is not bytes, or the key is too long. The slow path decides.
     try:
         content = stored[: -_CRC.size]
         check = crc32c(content, crc32c(key + binding, seed)) ^ len(key)

@@ -1,15 +1,15 @@
-"""Memory that all processes of a node share, where its index marks changed rows.
+"""Shared memory in which the index writer marks changed rows for all processes of a node.
 
 ::
 
-    word 0       number of the newest transaction that has ended
-    word 1 …     for each group of rows (by a hash of table and key): number of the newest
-                 transaction that changes one of them, written before that is committed
+    word 0       number of the newest completed transaction
+    word 1 …     for each group of rows (a hash of table and key): number of the newest
+                 transaction that changes a row of the group, written before the commit
     last word    the node's read lease (`rucket.store.read_lease`)
 
-So a row that was read when `newest` was N hasn't changed as long as the word of its group isn't
-greater than N. A word is read and written in one piece (8 bytes, aligned), and the process that
-writes the index writes them all.
+A row that was read when `newest` was N is unchanged as long as the word of its group is at most N.
+Words are 8 bytes and aligned, so reads and writes are atomic. Only the process that writes the
+index writes the words.
 """
 
 from __future__ import annotations
@@ -29,18 +29,18 @@ SIZE_BYTES: Final = (1 + _GROUP_COUNT + 1) * _WORD_SIZE_BYTES
 
 
 def group_of(table: Table, key: bytes) -> int:
-    """The word of a row."""
+    """Returns the index of the word that tracks a row."""
     return 1 + zlib.crc32(key, table) % _GROUP_COUNT
 
 
 class RowStamps:
-    """The shared words.
+    """Access to the shared words.
 
     Args:
-        memory: of `SIZE_BYTES`, zeros at first.
+        memory: A buffer of `SIZE_BYTES` bytes, initially zero.
 
     Attributes:
-        lease: the word of the read lease.
+        lease: The word that holds the read lease.
     """
 
     __slots__ = ("_number", "lease", "words")
@@ -52,21 +52,23 @@ class RowStamps:
 
     @property
     def newest(self) -> int:
-        """The newest transaction's number, to be noted with rows before their snapshot is taken."""
+        """The number of the newest transaction. Read this before taking the snapshot to cache
+        from.
+        """
         return self.words[0]
 
     def begin(self) -> None:
-        """A transaction begins; the one before has ended, or was given up."""
+        """Starts a transaction. The previous transaction must have been committed or aborted."""
         self._number = self.words[0] + 1
 
     def changes(self, table: Table, key: bytes) -> None:
-        """The transaction changes a row. For before it is committed."""
+        """Marks a row as changed by the current transaction. Call this before the commit."""
         self.words[group_of(table, key)] = self._number
 
     def changes_anything(self) -> None:
-        """The transaction may change any row."""
+        """Marks all rows as changed by the current transaction."""
         self.words[1:] = array("Q", [self._number]) * _GROUP_COUNT
 
     def end(self) -> None:
-        """The transaction is committed."""
+        """Records that the current transaction has been committed."""
         self.words[0] = self._number

@@ -1,16 +1,16 @@
-"""The `Index` port on SQLite, in WAL mode with ``synchronous = NORMAL``.
+"""Implements the `Index` port on SQLite, in WAL mode with ``synchronous = NORMAL``.
 
-Why this is safe: SQLite syncs its own WAL before it checkpoints, so after a power cut the database
-is consistent and shows some earlier commit; the position it shows is a row like any other, and our
-log, which is synced before anything is applied, replays the rest. See docs/decisions/.
+This mode is safe because SQLite syncs its own WAL before it checkpoints. After a power failure, the
+database is consistent as of some earlier commit. The applied position is stored as an ordinary row,
+and Rucket's WAL, which is synced before it is applied, replays the rest. See docs/decisions/.
 
-How rows lie in SQLite's tables is described in `rucket.store.index.sqlite_rows`. Values and
-attachments end in a CRC32C (`rucket.store.index.row_check`): SQLite doesn't check its pages.
+`rucket.store.index.sqlite_rows` describes the table layout. SQLite does not checksum its pages, so
+values and attachments end with a CRC32C (`rucket.store.index.row_check`). Every process has its own
+connection, and only the node process writes.
 
-Every process has a connection of its own; the node process alone writes.
-
-An index gets the tables that it lacks when the node opens it. The first ones lie on pages that are
-known; where a later one was made is said by `_places_view`, so that a damaged schema is found.
+The node creates any missing tables when it opens the index. The original tables have fixed root
+pages, and `_places_view` records the root pages of later tables. Both allow a damaged schema to be
+detected.
 """
 
 from __future__ import annotations
@@ -41,14 +41,14 @@ if TYPE_CHECKING:
     from rucket.ports.index import ReadSnapshot
 
 INDEX_FORMAT_VERSION = 3
-"""Of how rows lie in SQLite. A table more doesn't change it."""
+"""Version of the row layout in SQLite. Adding a table does not change the version."""
 
 _OLDEST_FORMAT_VERSION = 3
 _LAST_FIRST_TABLE = Table.OUTCOMES
 _APPLICATION_ID = 0x524B5449  # "RKTI"
 _PAGE_SIZE_BYTES = 4096
-# Not more: whenever a B-tree was balanced, SQLite looks through its whole cache at the commit.
-# Other pages are read from the kernel's cache.
+# A larger cache is slower, because SQLite scans its whole cache at commit after any B-tree
+# rebalancing. Other pages come from the kernel's page cache.
 _WRITER_CACHE_KIB = 16 * 1024
 _READER_CACHE_KIB = 8 * 1024
 _BUSY_TIMEOUT_MS = 5000
@@ -68,12 +68,12 @@ _COUNT_NAMED = " + ".join(
     f"(SELECT count(*) FROM t{table} WHERE typeof(attachment) = 'integer')"  # noqa: S608
     for table in sorted(WITH_ATTACHMENT)
 )
-# Values of every other type come before those of bytes.
+# In SQLite, values of all other types sort before BLOB values.
 _BEFORE_BYTES = {table: f"SELECT 1 FROM t{table} WHERE key < x'' LIMIT 1" for table in Table}  # noqa: S608
 
 
 class _SqliteErrors:
-    """A context that raises the errors of the `Index` port in place of SQLite's own."""
+    """A context manager that translates SQLite errors into the errors of the `Index` port."""
 
     __slots__ = ("_path",)
 
@@ -88,14 +88,14 @@ class _SqliteErrors:
             self.translate(error)
 
     def translate(self, error: BaseException) -> None:
-        """Raises another error for one of SQLite's; returns for any other."""
+        """Raises the translation of a SQLite error. Returns normally for any other error."""
         path = self._path
         if isinstance(error, apsw.FullError):
             raise StorageFullError(f"no room left for {path}: free or add space") from error
         if isinstance(
             error, apsw.CorruptError | apsw.NotADBError | apsw.SQLError | apsw.TooBigError
         ):
-            # Our statements are right: an SQLError says that a table isn't there any more.
+            # The statements are fixed and valid, so an SQLError means that a table is missing.
             raise CorruptionError(path, str(error)) from error
         if isinstance(error, UnicodeDecodeError):
             raise CorruptionError(path, "a row has text where there are only bytes") from error
@@ -104,8 +104,9 @@ class _SqliteErrors:
 
 
 class _Snapshots:
-    """The context of a snapshot. Every request enters it, so there is one for a connection, and
-    no generator is made to run in it.
+    """A reusable context manager for the snapshots of a connection.
+
+    Every request takes a snapshot, so this class avoids the cost of creating a generator each time.
     """
 
     __slots__ = ("_errors", "_execute", "_rows")
@@ -134,14 +135,15 @@ class _Snapshots:
 
 
 class SqliteIndexReader(IndexReader):
-    """The `IndexReader` port: one connection, for one thread at a time.
+    """An `IndexReader` with a single connection, for use by one thread at a time.
 
     Args:
-        is_inspection: changes no byte of it, not even when it is the last to close it.
+        is_inspection: Opens the index read-only, so that even closing the last connection changes
+            nothing.
 
     Raises:
-        DataDirectoryError: there is no index yet.
-        CorruptionError, UnknownFormatError: as `SqliteIndex`.
+        DataDirectoryError: The index does not exist yet.
+        CorruptionError, UnknownFormatError: See `SqliteIndex`.
     """
 
     def __init__(self, path: str, *, is_inspection: bool = False) -> None:
@@ -155,7 +157,7 @@ class SqliteIndexReader(IndexReader):
             self._connection.set_busy_timeout(_BUSY_TIMEOUT_MS)
             _configure(self._connection, _READER_CACHE_KIB)
             _check_format(self._connection, path)
-            # An index that no node has opened since tables were added lacks them: they are empty.
+            # Newer tables are missing until the node opens the index. Treat them as empty.
             self._connection.execute("PRAGMA temp_store = MEMORY")
             for table in _missing_tables(self._connection):
                 self._connection.execute(_make_table(table, "TEMP TABLE"))
@@ -164,9 +166,10 @@ class SqliteIndexReader(IndexReader):
         self._snapshots = _Snapshots(self._connection, self._rows, path)
 
     def structure_problems(self, size_bytes_max: int | None = None) -> list[str]:
-        """The damage that SQLite finds in its pages: the order of rows, lists of free pages. Blocks
-        for as long as it takes to read all of the index; one larger than `size_bytes_max` isn't
-        looked at.
+        """Returns structural damage that SQLite detects, such as in row order or the free list.
+
+        Blocks while the whole index is read. The full check is skipped if the index is larger than
+        `size_bytes_max`.
         """
         try:
             problems = [
@@ -185,8 +188,10 @@ class SqliteIndexReader(IndexReader):
             return [str(error)]
 
     def _lost_attachments(self) -> list[str]:
-        """Attachments without a row; a row without its attachment is found when it is read. Where
-        there are both, the counts may agree.
+        """Detects attachments that belong to no row, by comparing counts.
+
+        A missing attachment is detected when its row is read. If both faults occur, the counts may
+        still match.
         """
         query = f"SELECT ({_COUNT_APART}), {_COUNT_NAMED}"
         ((count, named_count),) = self._connection.execute(query)
@@ -199,16 +204,15 @@ class SqliteIndexReader(IndexReader):
         return self._snapshots
 
     def close(self) -> None:
-        """Gives the files back."""
+        """Closes the connection."""
         self._connection.close()
 
 
 class FreshIndexReader(IndexReader):
-    """The `IndexReader` port, for several threads at a time that read now and then: with a
-    connection for each snapshot.
+    """A thread-safe `IndexReader` for occasional reads, which opens a connection per snapshot.
 
     Args:
-        open_reader: makes a connection, which takes some tenths of a millisecond.
+        open_reader: Opens a connection, which takes a few tenths of a millisecond.
     """
 
     def __init__(self, open_reader: Callable[[], SqliteIndexReader]) -> None:
@@ -222,17 +226,16 @@ class FreshIndexReader(IndexReader):
 
 
 class SqliteIndex(Index):
-    """The `Index` port, for the node process. An index of an earlier Rucket gets the tables that
-    have been added since.
+    """The writable `Index` of the node process. Opening an older index adds any missing tables.
 
     Args:
-        disk: through which its files are synced.
-        wal_kept_bytes: how large SQLite's WAL may be before `sync` holds writers up for a moment,
-            so that it is written from its beginning again.
+        disk: Used to sync the index files.
+        wal_kept_bytes: Size of SQLite's WAL above which `sync` briefly pauses writers so that the
+            WAL can be reset.
 
     Raises:
-        UnknownFormatError: a newer Rucket wrote the index.
-        CorruptionError: it isn't an index.
+        UnknownFormatError: The index was written by a newer version of Rucket.
+        CorruptionError: The file is not a Rucket index.
     """
 
     def __init__(self, path: str, disk: Disk, *, wal_kept_bytes: int = _WAL_KEPT_BYTES) -> None:
@@ -253,8 +256,8 @@ class SqliteIndex(Index):
         self._snapshots = _Snapshots(self._connection, self._rows, path)
 
     def _connect(self) -> None:
-        with suppress(OSError, OperatingError):  # it is there; or SQLite raises the error
-            self._disk.create(self._path).close()  # SQLite would let others read it
+        with suppress(OSError, OperatingError):  # The file exists, or SQLite will report the error.
+            self._disk.create(self._path).close()  # SQLite would make the file world-readable.
         self._connection = apsw.Connection(self._path)
         self._connection.set_busy_timeout(_BUSY_TIMEOUT_MS)
         self._connection.execute(f"PRAGMA page_size = {_PAGE_SIZE_BYTES}")
@@ -291,7 +294,7 @@ class SqliteIndex(Index):
 
     @override
     def snapshot(self) -> _Snapshots:
-        """Not within a transaction."""
+        """Returns a snapshot context. Must not be used within a transaction."""
         return self._snapshots
 
     @contextmanager
@@ -311,12 +314,13 @@ class SqliteIndex(Index):
 
     @override
     def sync(self) -> None:
-        """Also moves the pages of SQLite's WAL into the database, as far as readers let it. Runs in
-        any thread, beside transactions.
+        """Syncs SQLite's WAL and checkpoints it into the database as far as readers allow.
 
-        A failed sync may have lost its pages, and the kernel reports that once: the next one
-        succeeds without them. So no later one is believed here, and the next process writes pages
-        again that aren't in the database.
+        This method may run in any thread, concurrently with transactions.
+
+        A failed sync may have lost pages. The kernel reports the failure only once, so a later sync
+        would succeed without those pages. All later calls therefore fail too, and the next process
+        rewrites the pages that are not yet in the database.
         """
         if self._failure is not None:
             raise self._failure
@@ -330,7 +334,7 @@ class SqliteIndex(Index):
             raise
 
     def _sync_wal(self) -> None:
-        # A sync through any descriptor of the file makes all that was committed to it durable.
+        # A sync through any file descriptor makes all committed transactions durable.
         try:
             wal = self._disk.open(self._path + "-wal", writable=not self._is_wal_known)
         except FileNotFoundError:
@@ -344,15 +348,13 @@ class SqliteIndex(Index):
         self._is_wal_known = True
 
     def _write_wal_again(self, wal: File) -> None:
-        """Writes the pages again that an earlier process has left in the WAL, and that aren't in
-        the database yet.
-        """
+        """Rewrites the pages that an earlier process left in SQLite's WAL without a checkpoint."""
         with (
             _SqliteErrors(self._path),
             closing(self._connect_briefly()) as reader,
             closing(self._connect_briefly()) as asker,
         ):
-            # While a reader uses the WAL, SQLite doesn't begin it anew.
+            # An open read transaction prevents SQLite from resetting its WAL.
             reader.execute("BEGIN")
             reader.pragma("schema_version")
             frames, moved = asker.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_NOOP)
@@ -367,7 +369,7 @@ class SqliteIndex(Index):
     def _connect_briefly(self) -> apsw.Connection:
         connection = apsw.Connection(self._path)
         connection.set_busy_timeout(_BUSY_TIMEOUT_MS)
-        # A connection that has read nothing doesn't know of the WAL, and moves nothing.
+        # A connection does not open the WAL until its first read, so it would checkpoint nothing.
         connection.pragma("schema_version")
         return connection
 
@@ -375,17 +377,17 @@ class SqliteIndex(Index):
         with (
             _SqliteErrors(self._path),
             closing(self._connect_briefly()) as connection,
-            suppress(apsw.BusyError),  # the writer is moving it at this moment
+            suppress(apsw.BusyError),  # The writer is running a checkpoint.
         ):
             self._move_wal(connection)
 
     def _move_wal(self, connection: apsw.Connection) -> None:
-        """Moves the pages of the WAL into the database.
+        """Checkpoints SQLite's WAL into the database.
 
-        While transactions follow one another without a gap there are always pages in the WAL that
-        haven't been moved, so SQLite never begins it anew: it would grow for as long as the load
-        lasts. A large one is therefore moved until little is left, and the writer is asked to move
-        that before its next transaction.
+        Under continuous writes, the WAL always contains pages that are not yet checkpointed. SQLite
+        then never resets the WAL, which grows for as long as the load lasts. A large WAL is
+        therefore checkpointed repeatedly until little remains, and the writer checkpoints the rest
+        before its next transaction.
         """
         moved_before = 0
         for _ in range(_MOVING_PASSES_MAX):
@@ -398,8 +400,9 @@ class SqliteIndex(Index):
         self._shall_restart_wal = True
 
     def _restart_wal(self) -> None:
-        """Moves the rest of the WAL, so that the next transaction begins it anew. Readers that hold
-        an old snapshot longer than a moment put that off, until it is asked for again.
+        """Checkpoints the rest of SQLite's WAL, so that the next transaction resets the WAL.
+
+        If a reader holds an old snapshot for too long, the reset waits for the next request.
         """
         self._shall_restart_wal = False
         self._connection.set_busy_timeout(_RESTART_TIMEOUT_MS)
@@ -420,7 +423,7 @@ def _make_table(table: Table, kind: str = "TABLE") -> str:
 
 
 def _root_pages(connection: apsw.Connection) -> dict[str, int]:
-    """The root page of each table."""
+    """Returns the root page of each table."""
     query = "SELECT name, rootpage FROM sqlite_schema WHERE type = 'table'"
     return dict(connection.execute(query))
 
@@ -431,7 +434,9 @@ def _missing_tables(connection: apsw.Connection) -> list[Table]:
 
 
 def _first_root_pages() -> dict[str, int]:
-    """The root pages of the first tables: made in order, each on the next page. They never move."""
+    """Returns the fixed root pages of the original tables, which are created on consecutive
+    pages.
+    """
     names = [f"t{table}" for table in Table if table <= _LAST_FIRST_TABLE]
     return {
         name: place for place, name in enumerate([*names, "attachments"], start=_FIRST_ROOT_PAGE)
@@ -439,7 +444,9 @@ def _first_root_pages() -> dict[str, int]:
 
 
 def _places_view(roots: dict[str, int]) -> str:
-    """A view that is never queried: its text has the root pages of later tables."""
+    """Returns the SQL of a view that is never queried and only records the roots of later
+    tables.
+    """
     later = sorted(roots.keys() - _first_root_pages().keys())
     return f"CREATE VIEW {_PLACES} AS SELECT " + ", ".join(
         f"{roots[name]} AS {name}" for name in later
@@ -453,7 +460,7 @@ def _check_format(connection: apsw.Connection, path: str) -> None:
     known = range(_OLDEST_FORMAT_VERSION, INDEX_FORMAT_VERSION + 1)
     if format_version not in known:
         raise unknown_format(path, format_version, known)
-    # A table that begins where another one does would show none of its rows.
+    # A table whose root page points to another table would hide all of its own rows.
     roots, first = _root_pages(connection), _first_root_pages()
     views = [
         text for (text,) in connection.execute("SELECT sql FROM sqlite_schema WHERE type = 'view'")
@@ -463,7 +470,8 @@ def _check_format(connection: apsw.Connection, path: str) -> None:
         raise CorruptionError(path, "its tables aren't where they were made")
     for name in roots.keys() - first.keys():
         number = int(name.removeprefix("t"))
-        # A newer Rucket makes its tables at its start, and uses them once its upgrade is finished.
+        # A newer version creates its tables at startup, but leaves them empty until the upgrade is
+        # finalized.
         is_unknown = number > max(Table)
         if is_unknown and connection.execute(f"SELECT 1 FROM {name} LIMIT 1").get is not None:  # noqa: S608
             raise UnknownFormatError(path, number, max(Table), "table")
@@ -472,7 +480,7 @@ def _check_format(connection: apsw.Connection, path: str) -> None:
 def _configure(connection: apsw.Connection, cache_kib: int) -> None:
     connection.execute("PRAGMA synchronous = NORMAL")
     connection.execute(f"PRAGMA cache_size = -{cache_kib}")
-    # A page of a mapped file that the disk can't read ends the process, by SIGBUS. Reading it as a
-    # file raises an error instead; that takes some microseconds more for each row.
+    # With mmap, an unreadable page kills the process with SIGBUS. Ordinary reads raise an error
+    # instead, at the cost of a few microseconds per row.
     connection.execute("PRAGMA mmap_size = 0")
     connection.execute("PRAGMA trusted_schema = OFF")

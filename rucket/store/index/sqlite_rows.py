@@ -1,14 +1,15 @@
-"""Rows in SQLite: the statements, and the `Transaction` port on one connection.
+"""The SQL statements for index rows, and the `Transaction` port on a SQLite connection.
 
-Every table of `rucket.ports.index` is one SQLite table of key, value, attachment, without rowid, so
-that a row is one entry of one B-tree. The content of an object can be many times as large as its
-metadata, and in that tree it would fill up the pages that scans read and that every insertion
-splits. So an attachment longer than `ATTACHMENT_IN_ROW_BYTES_MAX` lies apart: in the table
-``attachments``, which has no order of keys and grows at its end; the row holds its rowid there.
+Each table of `rucket.ports.index` is a SQLite table of key, value and attachment without a rowid,
+so a row is a single B-tree entry. Inline object content can be many times larger than the metadata.
+In the same B-tree, that content would fill the pages that scans read and inserts split. An
+attachment longer than `ATTACHMENT_IN_ROW_BYTES_MAX` is therefore stored in the separate table
+``attachments``, which is not ordered by key and grows at the end. The row then holds the
+attachment's rowid.
 
-Overwriting or removing a row frees its attachment in the same transaction; but never one that
-doesn't fit its check, since that may be another row's. An attachment left behind then belongs to no
-row, and is found by `SqliteIndexReader.structure_problems`.
+Overwriting or deleting a row frees its attachment in the same transaction. An attachment with a
+checksum mismatch is never freed, because it may belong to another row.
+`SqliteIndexReader.structure_problems` detects attachments that are left without a row.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ if TYPE_CHECKING:
     import apsw
 
 ATTACHMENT_IN_ROW_BYTES_MAX: Final = 400
-"""Longer ones lie apart. A list of blobs, which most attachments are, is shorter."""
+"""Longer attachments are stored separately. Most attachments are blob lists, which are shorter."""
 
 _APART: Final = {
     table: f"(SELECT content FROM attachments WHERE id = t{table}.attachment)"  # noqa: S608
@@ -66,9 +67,9 @@ _SCAN_WHOLE = {
         WHERE key >= ? ORDER BY key LIMIT ?"""  # noqa: S608
     for table in Table
 }
-# One seek a group, all of them in SQLite: of the key found, the part up to its mark, with the last
-# byte of that raised by one (`behind`), is less than every key of the next group, and greater than
-# every one of this. Bytes that SQLite joins with || become text, but stay the same bytes.
+# Performs one seek per group, entirely within SQLite. The next seek key is the current key up to
+# its delimiter, with the last byte incremented (`behind`). That key sorts after the current group
+# and before the next. The || operator returns text, but preserves the bytes.
 _SCAN_GROUPS = {
     table: f"""
         WITH RECURSIVE found(key) AS (
@@ -111,13 +112,13 @@ _DELETE_RANGE = {
 
 
 def _check_order(table: Table, start: bytes, keys: list[bytes]) -> None:
-    # Damaged pages can show a row twice, another one not at all, each with its own good check.
+    # Damaged pages can duplicate or omit rows even though every row has a valid checksum.
     if keys and (keys[0] < start or not all(map(lt, keys, islice(keys, 1, None)))):
         raise CorruptionError(f"the table {table.name}", f"rows after {start!r} have no order")
 
 
 class SqliteRows(ReadSnapshot, Transaction):
-    """The `Transaction` port, which includes the `Snapshot` port, on one connection."""
+    """Implements the `Transaction` and `Snapshot` ports on a single connection."""
 
     def __init__(self, connection: apsw.Connection) -> None:
         self._execute = connection.execute
@@ -208,15 +209,15 @@ class SqliteRows(ReadSnapshot, Transaction):
         self._execute(_DELETE_RANGE[table], (start, stop))
 
     def _put_apart(self, rowid: int | None, stored: bytes | None) -> bytes | int | None:
-        """Puts an attachment where it belongs: into its row, or apart.
+        """Stores an attachment in the `attachments` table if it is too large for its row.
 
         Args:
-            rowid: of the row's old attachment, if that lies apart: the new one takes its place, or
-                it goes.
-            stored: the attachment with its check, if there is one.
+            rowid: The rowid of the old attachment, if that was stored separately. The old
+                attachment is overwritten or deleted.
+            stored: The new attachment with its checksum, if any.
 
         Returns:
-            The attachment column of the row.
+            The value for the row's attachment column.
         """
         if stored is not None and len(stored) > _STORED_IN_ROW_BYTES_MAX:
             self._execute(_PUT_APART, (rowid, stored))
@@ -226,7 +227,7 @@ class SqliteRows(ReadSnapshot, Transaction):
         return stored
 
     def _find_apart(self, table: Table, key: bytes) -> int | None:
-        """The rowid of the row's attachment, if it lies apart and is surely its own."""
+        """Returns the rowid of a row's separate attachment, if its checksum proves ownership."""
         try:
             for stored, rowid, attachment in self._execute(_FIND_APART[table], (key,)):
                 checked_attachment(table, key, stored, attachment)
@@ -239,14 +240,14 @@ class SqliteRows(ReadSnapshot, Transaction):
 def _whole(
     table: Table, key: bytes, stored: bytes, attachment: bytes | int | None, apart: bytes | None
 ) -> bytes:
-    """The attachment of a row.
+    """Returns the verified attachment of a row.
 
     Args:
-        attachment: the attachment column of the row.
-        apart: the attachment apart, at the rowid in that column.
+        attachment: The row's attachment column.
+        apart: The separately stored attachment that the column refers to, if any.
 
     Raises:
-        CorruptRowError: it isn't what was written.
+        CorruptRowError: The attachment is corrupt or missing.
     """
     if attachment is None:
         return b""

@@ -1,4 +1,4 @@
-"""An index that says which rows it changes, so that others may remember the rest."""
+"""An index wrapper that marks changed rows, so that other processes can cache rows."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ REMEMBERED_TABLES: Final = frozenset(
 
 
 class StampingIndex:
-    """The `Index` port, for the process that writes.
+    """Implements the `Index` port for the writing process.
 
     Args:
-        index: the rows. Rows changed in it before this was made count as changed.
+        index: The underlying index. All existing rows are marked as changed on construction.
     """
 
     def __init__(self, index: Index, stamps: RowStamps) -> None:
@@ -46,7 +46,7 @@ class StampingIndex:
 
 
 class _StampingTransaction:
-    """The `Transaction` port."""
+    """A `Transaction` that marks the rows that it changes."""
 
     def __init__(self, transaction: Transaction, stamps: RowStamps) -> None:
         self._transaction = transaction

@@ -1,29 +1,32 @@
-"""The bytes of the write-ahead log. Pure: no files, no clock.
+"""Binary format of the write-ahead log (WAL). This module uses no clock and no I/O.
 
-A log is a row of segments, files of one size that are full of zeros when new. A segment is a
-segment header, then frames; each begins at a multiple of `BLOCK_SIZE_BYTES`, so that writing a
-frame never touches a sector that holds an acknowledged one. A frame is one batch, written by one
-write and made durable by one sync; it holds one or more records. All numbers are little-endian.
+The WAL is a sequence of segments, which are fixed-size files that start out filled with zeros. A
+segment contains a header followed by frames. Each frame starts at a multiple of `BLOCK_SIZE_BYTES`,
+so writing a frame never touches a sector of an acknowledged frame. A frame is a batch of records
+that takes a single write and a single sync. All numbers are little-endian.
 
     segment header   magic "RKTWALSG", format_version u16, zero u16, segment_number u32,
                      first_sequence_number u64, salt u64, previous_end u64, previous_chain u32,
-                     crc u32 over all before it
+                     crc u32 over the preceding bytes
     frame            magic "RKFR", payload_size u32, record_count u32, chain u32,
                      first_sequence_number u64, synced_sequence_number u64,
-                     crc u32 over (salt, all of the header before it, payload), zero u32,
+                     crc u32 over (salt, the preceding header fields, payload), zero u32,
                      payload, zeros up to the next block
-    record           size u32 (of what follows), type u8 (1: command), hlc u64, command
+    record           size u32 (of the remaining fields), type u8 (1: command), hlc u64, command
 
-`chain` is the crc of the frame before (of the segment header, for the first), so that frames stand
-in one order only. `previous_end` and `previous_chain` say where the segment before ended and with
-which frame: bytes after that are a tail that recovery cut off. `salt` is new for each segment:
-bytes of an older file on the same sectors are never taken for a frame. `synced_sequence_number` is
-the last record known to be durable when the frame was written: the watermark by which recovery
-tells a torn tail from damage (`rucket.store.wal.recovery`).
+- `chain` is the CRC of the previous frame, or of the segment header for the first frame. It fixes
+  the order of the frames.
+- `previous_end` and `previous_chain` identify the end and last frame of the previous segment. Any
+  later bytes in that segment are a torn tail that recovery has discarded.
+- `salt` is unique to each segment, so stale data from an older file is never mistaken for a frame.
+- `synced_sequence_number` is the last record known to be durable when the frame was written.
+  Recovery uses this watermark to distinguish a torn tail from corruption
+  (`rucket.store.wal.recovery`).
 
-The format_version of a segment sets the layout of its frames: a new Rucket goes on in a new
-segment. A frame whose check fits was written whole, so an unknown part of it, as another type of
-record, was written by a newer Rucket, and is never taken for the end of the log.
+The `format_version` of a segment determines the layout of its frames, so a newer format starts in a
+new segment. A frame with a valid checksum was written completely. Unknown content in such a frame,
+such as a new record type, comes from a newer version of Rucket and is never treated as the end of
+the WAL.
 """
 
 from __future__ import annotations
@@ -59,7 +62,7 @@ _RECORD_PREFIX_SIZE_BYTES = _RECORD.size - _CRC.size
 
 
 def blocks(size_bytes: int) -> int:
-    """`size_bytes`, rounded up to whole blocks."""
+    """Rounds `size_bytes` up to a whole number of blocks."""
     return -(-size_bytes // BLOCK_SIZE_BYTES) * BLOCK_SIZE_BYTES
 
 
@@ -75,7 +78,7 @@ class SegmentHeader:
     format_version: int = WAL_FORMAT_VERSION
 
     def encode(self) -> bytes:
-        """One block."""
+        """Encodes the header, padded to a full block."""
         packed = _SEGMENT_HEADER.pack(
             _SEGMENT_MAGIC,
             self.format_version,
@@ -90,16 +93,16 @@ class SegmentHeader:
 
     @property
     def chain(self) -> int:
-        """The crc that the first frame of the segment is chained to."""
+        """The CRC to which the first frame of the segment is chained."""
         return crc32c(self.encode()[: _SEGMENT_HEADER.size])
 
 
 def decode_segment_header(block: bytes, name: str) -> SegmentHeader:
-    """The header in the first block of the segment `name`.
+    """Decodes the header in the first block of the segment `name`.
 
     Raises:
-        UnknownFormatError: a newer Rucket wrote it, or one that is too old.
-        CorruptionError: it isn't what was written.
+        UnknownFormatError: The format version is too new or too old.
+        CorruptionError: The header is corrupt.
     """
     if len(block) < _SEGMENT_HEADER.size + _CRC.size or not block.startswith(_SEGMENT_MAGIC):
         raise CorruptionError(name, "it doesn't begin with the header of a log segment")
@@ -113,7 +116,7 @@ def decode_segment_header(block: bytes, name: str) -> SegmentHeader:
 
 
 class CheckedFrame(NamedTuple):
-    """A frame that is whole and undamaged. Its records haven't been looked at."""
+    """A frame with a valid checksum whose records have not been decoded yet."""
 
     first_sequence_number: int
     last_sequence_number: int
@@ -124,11 +127,11 @@ class CheckedFrame(NamedTuple):
     payload: memoryview
 
     def decode(self) -> Frame:
-        """The frame with its records.
+        """Decodes the records of the frame.
 
         Raises:
-            UnknownFormatError: a newer Rucket wrote one of them.
-            CorruptionError: they can't be told apart.
+            UnknownFormatError: A record was written by a newer version of Rucket.
+            CorruptionError: The record boundaries are invalid.
         """
         first = self.first_sequence_number
         entries = _decode_records(self.payload, first)
@@ -142,7 +145,7 @@ class CheckedFrame(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Frame:
-    """One batch of records, as it was read."""
+    """A decoded batch of records."""
 
     first_sequence_number: int
     synced_sequence_number: int
@@ -153,15 +156,16 @@ class Frame:
 
     @property
     def last_sequence_number(self) -> int:
-        """The sequence number of its last record."""
+        """The sequence number of the last record in the frame."""
         return self.first_sequence_number + len(self.entries) - 1
 
 
 def encode_frame(
     entries: Sequence[LogEntry], chain: int, synced_sequence_number: int, salt: int
 ) -> tuple[bytes, int]:
-    """The bytes of a frame with `entries` (at least one, consecutive), padded to whole blocks, and
-    its crc, which the next frame is chained to.
+    """Encodes a non-empty list of consecutive entries as a frame, padded to whole blocks.
+
+    Returns the bytes and the CRC to which the next frame is chained.
     """
     pieces = []
     for entry in entries:
@@ -183,19 +187,19 @@ def encode_frame(
 
 
 def frame_size_bytes(payloads: Sequence[bytes]) -> int:
-    """How many bytes `encode_frame` will make of these."""
+    """Returns the size of the frame that `encode_frame` would produce for these payloads."""
     records = sum(_RECORD.size + len(payload) for payload in payloads)
     return blocks(FRAME_HEADER_SIZE_BYTES + records)
 
 
 def frame_size_at(data: memoryview) -> int:
-    """How many bytes the frame has that `data` begins with, padding included; 0 if none does."""
+    """Returns the padded size of the frame at the start of `data`, or 0 if there is no frame."""
     magic, payload_size, *_ = _FRAME_HEADER.unpack_from(data)
     return blocks(FRAME_HEADER_SIZE_BYTES + payload_size) if magic == _FRAME_MAGIC else 0
 
 
 def check_frame(segment: memoryview, offset: int, salt: int) -> CheckedFrame | None:
-    """The frame at byte `offset` of a segment, or None if there is no whole, undamaged one."""
+    """Returns the frame at `offset` in a segment, or None if there is no intact frame."""
     start = offset + FRAME_HEADER_SIZE_BYTES
     if start > len(segment):
         return None
@@ -215,17 +219,19 @@ def check_frame(segment: memoryview, offset: int, salt: int) -> CheckedFrame | N
 
 
 def decode_frame(segment: memoryview, offset: int, salt: int) -> Frame | None:
-    """As `check_frame`, with its records.
+    """Like `check_frame`, but also decodes the records.
 
     Raises:
-        UnknownFormatError, CorruptionError: as `CheckedFrame.decode`.
+        UnknownFormatError, CorruptionError: See `CheckedFrame.decode`.
     """
     checked = check_frame(segment, offset, salt)
     return None if checked is None else checked.decode()
 
 
 def find_frame(segment: bytes, offset: int) -> int:
-    """The offset of the next possible frame, from the block at `offset` on; -1 if there is none."""
+    """Returns the offset of the next possible frame at or after `offset`, or -1 if there is
+    none.
+    """
     while (found := segment.find(_FRAME_MAGIC, offset)) >= 0:
         if found % BLOCK_SIZE_BYTES == 0:
             return found

@@ -1,10 +1,9 @@
-"""Reading the log of another process, or of a stopped server: for checks, backups, and rebuilding
-the index.
+"""Read-only access to the WAL of another process or a stopped server.
 
-Nothing is changed. `read_segments` and `check_log` report damage, and read the log of a running
-server as well: its newest segment grows while it is read, and a frame that doesn't fit there is
-read once more before it counts. `log_extent` and `read_entries` refuse damage: an index needs all
-records.
+Verification, backups and index rebuilds use this module. `read_segments` and `check_log` report
+damage and also work on a running server. The newest segment may grow while it is read, so an
+invalid frame there is reread before it counts as damage. `log_extent` and `read_entries` raise on
+damage, because an index needs every record.
 """
 
 from __future__ import annotations
@@ -34,15 +33,15 @@ _READS_MAX: Final = 3
 
 @dataclass(frozen=True, slots=True)
 class SegmentReading:
-    """A segment, as far as it can be read.
+    """The readable contents of a segment.
 
     Attributes:
-        header: None if that can't be read.
-        frames: each with where it begins.
-        end: behind the last one; None without a header.
-        tail_size_bytes: how many bytes after that aren't zero, up to the last such one. In the
-            newest segment they are a batch that a crash cut off; it was never acknowledged.
-        damage: why there is no more, where there should be.
+        header: The segment header, or None if it is unreadable.
+        frames: Each frame with its offset.
+        end: The position after the last frame, or None if there is no header.
+        tail_size_bytes: Distance from `end` to the last non-zero byte. In the newest segment, these
+            bytes are a batch that was torn by a crash and never acknowledged.
+        damage: The error that ended the reading prematurely, if any.
     """
 
     name: str
@@ -54,22 +53,22 @@ class SegmentReading:
 
 
 def read_segments(disk: Disk, directory: str) -> Iterator[SegmentReading]:
-    """The segments of a log, one in memory at a time."""
+    """Yields the segments of a WAL, holding a single segment in memory at a time."""
     names = segment_names(disk, directory)
     for position, name in enumerate(names):
         successor = names[position + 1] if position + 1 < len(names) else None
         try:
             yield read_segment(disk, directory, name, successor)
         except FileNotFoundError:
-            continue  # a running server has let go of it meanwhile
+            continue  # A running server has just removed the segment.
 
 
 def read_segment(disk: Disk, directory: str, name: str, successor: str | None) -> SegmentReading:
-    """A segment; `successor` is the name of the one after it.
+    """Reads a segment. `successor` is the name of the next segment, if any.
 
     Raises:
-        FileNotFoundError: it isn't there.
-        DeviceError: it can't be read.
+        FileNotFoundError: The segment does not exist.
+        DeviceError: The segment cannot be read.
     """
     path = posixpath.join(directory, name)
     following: SegmentHeader | None = None
@@ -78,7 +77,7 @@ def read_segment(disk: Disk, directory: str, name: str, successor: str | None) -
             block = read_segment_bytes(disk, posixpath.join(directory, successor), BLOCK_SIZE_BYTES)
             following = decode_segment_header(block, successor)
         except (CorruptionError, UnknownFormatError):
-            following = None  # said where that one is read
+            following = None  # The damage is reported when the successor is read.
     reading = _take_apart(path, name, read_segment_bytes(disk, path), following)
     for _ in range(_READS_MAX - 1):
         if reading.damage is None or successor is not None:
@@ -110,13 +109,13 @@ def _take_apart(
 
 @dataclass(slots=True)
 class LogCheck:
-    """The result of checking a whole log.
+    """The result of checking a whole WAL.
 
     Attributes:
-        first_sequence_number: of the oldest record it holds, or would hold next.
-        last_sequence_number: of the newest one.
-        tail_size_bytes: of a batch that a crash cut off.
-        problems: the damage, each with the segment's name.
+        first_sequence_number: The oldest record, or the next record if the WAL is empty.
+        last_sequence_number: The newest record.
+        tail_size_bytes: Size of a final batch that was torn by a crash.
+        problems: Pairs of a segment name and a description of the damage.
     """
 
     segment_count: int = 0
@@ -129,17 +128,19 @@ class LogCheck:
 
     @property
     def is_complete(self) -> bool:
-        """Whether it holds every record there ever was, so that the index can be built from it."""
+        """Whether the WAL contains every record ever written, so the index can be rebuilt from
+        it.
+        """
         return self.first_sequence_number == 1 and not self.problems
 
 
 def check_log(
     disk: Disk, directory: str, progress: Callable[[int, int], None] = lambda _done, _total: None
 ) -> LogCheck:
-    """Reads a whole log: headers, chain, watermarks, numbers, stamps, and every command.
+    """Verifies the headers, chain, watermarks, sequence numbers, timestamps and commands of a WAL.
 
     Args:
-        progress: is told how many segments are done, and how many there are.
+        progress: Called with the number of checked segments and the total number.
     """
     check = LogCheck()
     names = segment_names(disk, directory)
@@ -187,12 +188,12 @@ def _check_segment(check: LogCheck, reading: SegmentReading) -> None:
 
 @dataclass(frozen=True, slots=True)
 class LogExtent:
-    """The range of records that a log holds.
+    """The range of records in a WAL.
 
     Attributes:
-        first_sequence_number: of the oldest, or of the one that will be.
-        last_sequence_number: of the newest that can be read; one less than the first if there is
-            none.
+        first_sequence_number: The oldest record, or the next record if the WAL is empty.
+        last_sequence_number: The newest readable record, or `first_sequence_number - 1` if the WAL
+            is empty.
     """
 
     first_sequence_number: int
@@ -200,11 +201,11 @@ class LogExtent:
 
 
 def log_extent(disk: Disk, directory: str) -> LogExtent | None:
-    """The range of records in the log; None where there is no segment.
+    """Returns the range of records in the WAL, or None if there are no segments.
 
     Raises:
-        CorruptionError: acknowledged records of the newest segment, or a segment, are lost.
-        UnknownFormatError: a newer Rucket wrote it.
+        CorruptionError: A segment is missing, or the newest segment has lost acknowledged records.
+        UnknownFormatError: The WAL was written by a newer version of Rucket.
     """
     headers = _headers(disk, directory)
     if not headers:
@@ -217,12 +218,13 @@ def log_extent(disk: Disk, directory: str) -> LogExtent | None:
 
 
 def read_entries(disk: Disk, directory: str, after: int) -> Iterator[Sequence[LogEntry]]:
-    """The records with a sequence number greater than `after`, a frame at a time, with one segment
-    in memory.
+    """Yields the records after sequence number `after`, frame by frame.
+
+    A single segment is held in memory at a time.
 
     Raises:
-        CorruptionError: they aren't all there.
-        UnknownFormatError: a newer Rucket wrote them.
+        CorruptionError: Some records are missing.
+        UnknownFormatError: The records were written by a newer version of Rucket.
     """
     headers = _headers(disk, directory)
     first = 0
@@ -243,15 +245,16 @@ def read_entries(disk: Disk, directory: str, after: int) -> Iterator[Sequence[Lo
 
 
 def log_bytes_after(disk: Disk, directory: str, sequence_number: int) -> int:
-    """How large the segments are, but for the newest, that hold records after this one; for a log
-    that is being written, too.
+    """Returns the total size of the segments that contain records after `sequence_number`.
+
+    The newest segment is not counted. This function is safe to call while the WAL is being written.
     """
     headers: list[tuple[str, SegmentHeader]] = []
     for name in segment_names(disk, directory):
         try:
             headers.append(_header(disk, posixpath.join(directory, name)))
         except FileNotFoundError:
-            continue  # the node has let go of it meanwhile
+            continue  # The node has just removed the segment.
     size_bytes = 0
     for (path, _), (_, successor) in pairwise(headers):
         if successor.first_sequence_number > sequence_number + 1:

@@ -1,25 +1,25 @@
-"""Reading the log back, and telling a torn tail from damage.
+"""Reads the WAL during recovery and distinguishes a torn tail from corruption.
 
-A power cut may leave any of the sectors of an unsynced frame unwritten, in any order, so the end of
-a log may look like anything. But a frame carries the watermark: the last sequence number that was
-durable when it was written. Where the frame at some place can't be read:
+A power failure may leave any sectors of an unsynced frame unwritten, so the end of the WAL can
+contain arbitrary data. However, each frame carries a watermark, which is the last sequence number
+that was durable when the frame was written. Recovery applies these rules:
 
-| in the newest segment | a later frame is readable, and its    | then                         |
-|                       | watermark covers the unreadable place |                              |
-|-----------------------|---------------------------------------|------------------------------|
-| yes                   | no (or there is no later frame)       | tail: the log ends before it |
-| yes                   | yes                                   | damage: refuse               |
-| no, and the next segment says that this one ends there                        | its end      |
-| no, and the next segment says that this one ends later                        | damage: refuse |
+| situation                                                                | result          |
+|--------------------------------------------------------------------------|-----------------|
+| unreadable frame in the newest segment, covered by no later watermark    | torn tail       |
+| unreadable frame in the newest segment, covered by a later watermark     | corruption      |
+| unreadable frame in an older segment, at the end given by its successor  | end of segment  |
+| unreadable frame in an older segment, before that end                    | corruption      |
+| a missing segment number, or an unreadable segment header                | corruption      |
+| a segment that does not continue its predecessor (number or chain)       | corruption      |
 
-| a segment's number is missing between two others, or its header isn't readable | damage: refuse |
-| it begins otherwise than where the one before ended (number, chain)            | damage: refuse |
+With the `always` strategy, a torn tail was never acknowledged, because only a single batch is in
+flight and its acknowledgement waits for the sync. With other strategies, the watermark lags, and
+the tail is data that the strategy is allowed to lose.
 
-Under `always`, the tail is never acknowledged: one batch is in flight at a time, and its answer
-waits for its sync. Under other strategies the watermark lags behind, and the tail is data that the
-strategy may lose. Refused damage is acknowledged data that was durable and that the device has
-lost; dropping it silently would break the promise the log exists for (`salvage` finds the part that
-can be kept).
+Corruption means that the device has lost durable, acknowledged data. Recovery refuses to continue,
+because silently dropping that data would break the durability guarantee. `rucket.store.wal.repair`
+finds the records that can be salvaged.
 """
 
 from __future__ import annotations
@@ -44,14 +44,14 @@ _ADVICE = "rucket repair log says what can be kept"
 
 
 class SegmentEnd(NamedTuple):
-    """The end of a segment.
+    """The end of the valid frames in a segment.
 
     Attributes:
-        offset: of the byte after the last frame.
-        chain: the crc that a frame written there would be chained to.
-        last_sequence_number: that of the last record up to here.
-        unsynced_offset: the beginning of the first frame that no later one knows durable; None
-            where there is no frame.
+        offset: Offset of the first byte after the last frame.
+        chain: The CRC to which the next frame would be chained.
+        last_sequence_number: Sequence number of the last record before this point.
+        unsynced_offset: Offset of the first frame that no later watermark covers, or None if the
+            segment has no frames.
     """
 
     offset: int
@@ -63,16 +63,17 @@ class SegmentEnd(NamedTuple):
 def read_frames(
     name: str, data: bytes, successor: SegmentHeader | None, begin: SegmentEnd | None = None
 ) -> Iterator[tuple[Frame | None, SegmentEnd]]:
-    """The frames of a segment, each with the end after it; at last (None, the segment's end).
+    """Yields each frame of a segment with the position after it, and finally (None, end).
 
     Args:
-        data: the whole file.
-        successor: the header of the next segment; None for the newest one.
-        begin: an end that was found before, to go on from; None: the segment's beginning.
+        data: The contents of the whole file.
+        successor: The header of the next segment, or None for the newest segment.
+        begin: A position from an earlier call at which to resume, or None to start at the
+            beginning.
 
     Raises:
-        CorruptionError: an acknowledged frame isn't there any more.
-        UnknownFormatError: a newer Rucket wrote the segment, or a record in it.
+        CorruptionError: An acknowledged frame has been lost.
+        UnknownFormatError: The segment or a record was written by a newer version of Rucket.
     """
     for checked, end in check_frames(name, data, successor, begin):
         yield None if checked is None else checked.decode(), end
@@ -81,7 +82,7 @@ def read_frames(
 def check_frames(
     name: str, data: bytes, successor: SegmentHeader | None, begin: SegmentEnd | None = None
 ) -> Iterator[tuple[CheckedFrame | None, SegmentEnd]]:
-    """As `read_frames`, without a look at the records: several times as quick."""
+    """Like `read_frames`, but several times faster because the records are not decoded."""
     header = decode_segment_header(data[:BLOCK_SIZE_BYTES], name)
     view, salt = memoryview(data), header.salt
     end = begin or SegmentEnd(BLOCK_SIZE_BYTES, header.chain, header.first_sequence_number - 1)
@@ -137,10 +138,10 @@ def _refuse_damage(
 
 
 def check_succession(names: Sequence[str], headers: Sequence[SegmentHeader]) -> None:
-    """Checks that segments follow on one another without a gap.
+    """Checks that the segment numbers are consecutive.
 
     Raises:
-        CorruptionError: one is missing.
+        CorruptionError: A segment is missing.
     """
     for name, header, successor in zip(names, headers, headers[1:], strict=False):
         if successor.segment_number != header.segment_number + 1:

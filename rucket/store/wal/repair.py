@@ -1,20 +1,16 @@
-"""Repair of a damaged log: a new one is made of its readable records, or begins behind the lost
-ones.
+"""Repairs a damaged WAL by writing a new WAL from the readable records.
 
-A start reads frames from the front, and refuses a log in which an acknowledged one is damaged. Here
-every frame is looked for, behind the damage too: each has a crc of its own, and a salt that no
-payload knows. The new log is a run of records without a gap:
+Startup reads frames sequentially and refuses a WAL with a damaged acknowledged frame. Repair also
+searches for frames after the damage. This is reliable because each frame has its own CRC, with a
+salt that no payload can know. The new WAL is a contiguous run of records:
 
-| a run of readable records         | then                                                         |
-|-----------------------------------|--------------------------------------------------------------|
-| holds the newest the index shows, | it is the log; what the index lacks is replayed from it      |
-| or begins right behind that       |                                                              |
-| there is none like that           | the log is empty, and begins behind the index                |
-| the index can't be read           | the first run is the log; the index is built again           |
+- If a run includes or directly follows the index's position, that run becomes the WAL. Records that
+  the index lacks are replayed.
+- If there is no such run, the new WAL is empty and starts after the index's position.
+- If the index is unreadable, the first run becomes the WAL and the index is rebuilt.
 
-Records behind that run are given up, though some may be readable: they depend on missing ones.
-
-Nothing is changed where it is.
+Records after the chosen run are discarded even if they are readable, because they depend on missing
+records. The damaged WAL is not modified.
 """
 
 from __future__ import annotations
@@ -51,7 +47,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class FoundFrame:
-    """A readable frame, where it is and which records it holds."""
+    """The location and record range of a readable frame."""
 
     segment: str
     offset: int
@@ -61,13 +57,13 @@ class FoundFrame:
 
 @dataclass(frozen=True, slots=True)
 class Salvage:
-    """The records of a log that a repair keeps, gives up, or can't read.
+    """The plan for a repair: which records are kept, discarded or unreadable.
 
     Attributes:
-        kept: the frames that make the new log; without a gap.
-        first_sequence_number: of the first record of the new log.
-        given_up: readable frames behind a gap, whose records the index doesn't show.
-        lost: ranges of records, ends included, that the index doesn't show and that can't be read.
+        kept: The contiguous frames that form the new WAL.
+        first_sequence_number: The first record of the new WAL.
+        given_up: Readable frames after a gap whose records the index has not applied.
+        lost: Inclusive ranges of unreadable records that the index has not applied.
     """
 
     kept: tuple[FoundFrame, ...]
@@ -77,15 +73,16 @@ class Salvage:
 
     @property
     def last_sequence_number(self) -> int:
-        """Of the last record that is kept; one before the first, if there is none."""
+        """The last record that is kept, or `first_sequence_number - 1` if none is kept."""
         return self.kept[-1].last_sequence_number if self.kept else self.first_sequence_number - 1
 
 
 def find_frames(disk: Disk, directory: str) -> list[FoundFrame]:
-    """Every readable frame of a log, by sequence number.
+    """Returns every readable frame of a WAL, ordered by sequence number.
 
     Raises:
-        UnknownFormatError: a newer Rucket wrote a part of it, which isn't damage.
+        UnknownFormatError: Part of the WAL was written by a newer version of Rucket, which is not
+            damage.
     """
     names = segment_names(disk, directory)
     found: dict[int, FoundFrame] = {}
@@ -97,7 +94,7 @@ def find_frames(disk: Disk, directory: str) -> list[FoundFrame]:
             successor = _header(read_segment_bytes(disk, path, BLOCK_SIZE_BYTES))
         is_newest = position + 1 == len(names)
         for offset, frame in _frames(data, successor, is_newest=is_newest):
-            # A batch that was cut off has the numbers of a later one, in a later segment.
+            # A torn batch shares its sequence numbers with a batch in a later segment, which wins.
             found[frame.first_sequence_number] = FoundFrame(
                 name, offset, frame.first_sequence_number, frame.last_sequence_number
             )
@@ -116,7 +113,7 @@ def _frames(
 ) -> Iterator[tuple[int, Frame]]:
     header = _header(data)
     if header is None:
-        return  # without its salt, nothing in it can be told from anything
+        return  # Frames cannot be verified without the segment's salt.
     view = memoryview(data)
     stop = len(data) if successor is None else successor.previous_end
     offset, chain = BLOCK_SIZE_BYTES, header.chain
@@ -124,7 +121,7 @@ def _frames(
         frame = decode_frame(view, offset, header.salt)
         if frame is None or frame.chain != chain:
             if successor is None and not is_newest:
-                return  # its end isn't known: later frames may be a tail that was cut off
+                return  # The segment's end is unknown, so later frames may be a discarded tail.
             if frame is None:
                 offset += BLOCK_SIZE_BYTES
                 continue
@@ -133,11 +130,11 @@ def _frames(
 
 
 def plan_salvage(frames: Sequence[FoundFrame], applied: int | None) -> Salvage:
-    """The salvage of a log, from its readable frames.
+    """Plans the repair of a WAL from its readable frames.
 
     Args:
-        frames: see `find_frames`.
-        applied: the last record that the index shows; None where it can't be read.
+        frames: The result of `find_frames`.
+        applied: The last record applied to the index, or None if the index is unreadable.
     """
     runs = _runs(frames)
     if applied is None:
@@ -172,10 +169,10 @@ def _touches(run: list[FoundFrame], applied: int) -> bool:
 
 
 def records_of(disk: Disk, directory: str, frames: Iterable[FoundFrame]) -> Iterator[Frame]:
-    """The frames that were found, read again; one segment in memory at a time.
+    """Rereads the given frames, holding a single segment in memory at a time.
 
     Raises:
-        CorruptionError: one isn't readable any more.
+        CorruptionError: A frame is no longer readable.
     """
     name, view, salt = "", memoryview(b""), 0
     for found in frames:
@@ -197,14 +194,15 @@ def write_log(
     random: Random,
     segment_size_bytes: int,
 ) -> None:
-    """Makes a log of records, with their numbers and stamps. Durable on return, but for the name of
-    `directory` itself.
+    """Writes a new WAL, preserving the sequence numbers and timestamps of the records.
+
+    The WAL is durable on return, but the parent of `directory` is not synced.
 
     Args:
-        directory: empty, or a log that was begun here and not finished.
-        batches: consecutive records, a frame each.
-        first: the header of the first segment.
-        segment_size_bytes: how large they are; larger batches get larger ones.
+        directory: Must be empty or contain only an interrupted earlier attempt.
+        batches: Consecutive records. Each batch becomes a frame.
+        first: The header of the first segment.
+        segment_size_bytes: The segment size. A segment is enlarged if a batch does not fit.
     """
     files = SegmentFiles(disk, directory, segment_size_bytes)
     for name in files.prepare():
@@ -227,7 +225,7 @@ def write_log(
 
 
 def first_header(salvage: Salvage, segment_number: int, random: Random) -> SegmentHeader:
-    """The header of the first segment of a log that follows on nothing."""
+    """Returns the header for the first segment of a WAL that has no predecessor."""
     return SegmentHeader(segment_number, salvage.first_sequence_number, _salt(random), 0, 0)
 
 
@@ -250,11 +248,12 @@ def _write_segment(
 def begin_log(
     disk: Disk, directory: str, first_sequence_number: int, segment_number: int, random: Random
 ) -> None:
-    """Makes the first segment of a log whose first record will be `first_sequence_number`. Durable
-    on return. It is a header alone: the log goes on in a segment of its own making.
+    """Durably creates an empty WAL whose first record will be `first_sequence_number`.
+
+    The segment contains only a header, so the first write starts a new segment.
 
     Raises:
-        StorageFullError, DeviceError: it can't be written.
+        StorageFullError, DeviceError: The segment cannot be written.
     """
     disk.make_directory(directory)
     header = SegmentHeader(
@@ -269,11 +268,13 @@ def begin_log(
 
 
 def newest_seen(disk: Disk, directory: str) -> tuple[int, int]:
-    """The greatest sequence number, and the greatest stamp, of any record in the segments of a
-    directory that can still be read, even behind damage; zeros where there is none.
+    """Returns the highest sequence number and HLC timestamp among all readable records.
+
+    Records after any damage are included. Both values are 0 if there are no records.
 
     Raises:
-        UnknownFormatError: a newer Rucket wrote a part of it, which isn't damage.
+        UnknownFormatError: Part of the WAL was written by a newer version of Rucket, which is not
+            damage.
     """
     sequence_number = hlc = 0
     for name in segment_names(disk, directory):

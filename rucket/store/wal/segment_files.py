@@ -1,4 +1,4 @@
-"""The files of the log: their names, and how they are made. `frame` has their contents."""
+"""Names and creates the segment files of the WAL. The `frame` module defines their contents."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ _UNFINISHED_SUFFIX = ".new"
 _ZEROS = bytes(1024 * 1024)
 _HASTY_SIZE_BYTES = 4 * 1024 * 1024
 _CAPACITY_SHARE = 32
-"""A spare takes at most this fraction of its disk, so the spares of two logs fit in one reserve."""
+"""A spare takes at most 1/32 of its disk, so that the spares of two logs fit in the reserve."""
 
 
 @dataclass(frozen=True, slots=True)
 class Spare:
-    """A file full of durable zeros that will be the next segment."""
+    """A synced, zero-filled file that will become the next segment."""
 
     file: File
     path: str
@@ -34,38 +34,38 @@ class Spare:
 
 
 def segment_name(segment_number: int) -> str:
-    """The name of a segment; names are ordered as numbers are."""
+    """Returns the file name of a segment. Names sort in numeric order."""
     return f"{segment_number:010}{SUFFIX}"
 
 
 def segment_number_of(name: str) -> int:
-    """The number in the name of a segment; 0 for another name."""
+    """Parses the number from a segment's file name. Returns 0 for any other name."""
     digits = name.partition(".")[0]
     number = int(digits) if digits.isdecimal() else 0
     return number if name == segment_name(number) else 0
 
 
 def segment_names(disk: Disk, directory: str) -> list[str]:
-    """The names of the segments of a log, in order; none where there is no such directory."""
+    """Returns the segment names in order, or an empty list if the directory is missing."""
     return [name for name in names_in(disk, directory) if name.endswith(SUFFIX)]
 
 
 def read_segment_bytes(disk: Disk, path: str, size_bytes: int | None = None) -> bytes:
-    """The beginning of a segment; all of it where no size is given.
+    """Reads the first `size_bytes` bytes of a segment, or the whole segment by default.
 
     Raises:
-        FileNotFoundError: it isn't there.
-        DeviceError: it can't be read.
+        FileNotFoundError: The segment does not exist.
+        DeviceError: The segment cannot be read.
     """
     with closing(disk.open(path)) as file:
         return file.read_at(0, file.size_bytes() if size_bytes is None else size_bytes)
 
 
 class SegmentFiles:
-    """The segments in `directory`. All calls block.
+    """The segment files in `directory`. All calls block.
 
     Args:
-        segment_size_bytes: the size of new segments; larger batches get larger ones.
+        segment_size_bytes: Size of new segments. A segment is enlarged if a batch does not fit.
     """
 
     def __init__(self, disk: Disk, directory: str, segment_size_bytes: int) -> None:
@@ -75,8 +75,9 @@ class SegmentFiles:
         self._spare_count = 0
 
     def prepare(self) -> list[str]:
-        """Makes the directory where it is missing, removes a segment that a crash left unfinished,
-        and returns the names of all segments, in order.
+        """Creates the directory if necessary and removes unfinished segments left by a crash.
+
+        Returns the names of all segments, in order.
         """
         self._disk.make_directory(self._directory)
         names = self._disk.list_directory(self._directory)
@@ -86,32 +87,32 @@ class SegmentFiles:
         return [name for name in names if name.endswith(SUFFIX)]
 
     def path(self, name: str) -> str:
-        """The path of a file."""
+        """Returns the path of a file in the WAL directory."""
         return posixpath.join(self._directory, name)
 
     def read_header(self, name: str) -> SegmentHeader:
-        """The header of a segment.
+        """Reads the header of a segment.
 
         Raises:
-            CorruptionError, UnknownFormatError: see `decode_segment_header`.
+            CorruptionError, UnknownFormatError: See `decode_segment_header`.
         """
         return decode_segment_header(self.read(name, BLOCK_SIZE_BYTES), self.path(name))
 
     def size_bytes(self, name: str) -> int:
-        """How large a segment is."""
+        """Returns the file size of a segment."""
         with closing(self._disk.open(self.path(name))) as file:
             return file.size_bytes()
 
     def read(self, name: str, size_bytes: int | None = None) -> bytes:
-        """The beginning of a segment; all of it where no size is given."""
+        """Reads the first `size_bytes` bytes of a segment, or the whole segment by default."""
         return read_segment_bytes(self._disk, self.path(name), size_bytes)
 
     def make_durable(self, name: str, end: SegmentEnd) -> None:
-        """Writes once more, and syncs, the frames that no later frame knows durable.
+        """Rewrites and syncs the frames that no later watermark covers.
 
-        After a crash of the process they may be in the page cache only, and after a failed sync the
-        kernel takes them for clean though they never reached the device. They are about to be read,
-        so they have to be durable.
+        After a process crash, these frames may exist only in the page cache. After a failed sync,
+        the kernel treats them as clean although they never reached the device. They must be durable
+        before they are replayed.
         """
         if end.unsynced_offset is None:
             return
@@ -121,26 +122,26 @@ class SegmentFiles:
             file.sync_data()
 
     def resume(self, name: str) -> File:
-        """A segment to go on in."""
-        # Killed before it had synced it, the node that made the segment left a name that only the
-        # page cache knows. Frames are about to be acknowledged under it.
+        """Opens an existing segment for appending."""
+        # If the previous process was killed before syncing the directory, the segment's name exists
+        # only in the page cache. The name must be durable before new frames are acknowledged.
         self._disk.sync_directory(self._directory)
         return self._disk.open(self.path(name), writable=True)
 
     def make_spare_at_once(self, room_bytes: int) -> Spare:
-        """As `make_spare`, for a waiting writer: a small one."""
+        """Like `make_spare`, but creates a small file because a writer is waiting."""
         return self._make_spare(
             max(min(self._segment_size_bytes, _HASTY_SIZE_BYTES), BLOCK_SIZE_BYTES + room_bytes)
         )
 
     def make_spare_in_advance(self) -> Spare:
-        """As `make_spare`, before a writer needs it, and smaller on a small disk.
+        """Like `make_spare`, but ahead of demand. The spare is smaller on a small disk.
 
-        A node of a cluster has two logs, which create their spares at the same time when the node
+        A cluster node has two logs, which create their spares at the same time when the node
         catches up. Full-size spares could take all the space that deletions have just freed.
 
         Raises:
-            StorageFullError: too little would be left for removals.
+            StorageFullError: Too little space would remain for deletes.
         """
         share_bytes = blocks(self._disk.capacity_bytes(self._directory) // _CAPACITY_SHARE)
         size_bytes = min(self._segment_size_bytes, max(share_bytes, _HASTY_SIZE_BYTES))
@@ -151,9 +152,10 @@ class SegmentFiles:
         return self._make_spare(size_bytes)
 
     def make_spare(self, room_bytes: int = 0) -> Spare:
-        """A file for a segment with room for a frame of `room_bytes`, full of zeros that are really
-        written: a sync of blocks that are only reserved has to write the file system's metadata
-        too, and takes several times as long.
+        """Creates a zero-filled spare that is large enough for a frame of `room_bytes`.
+
+        The zeros are actually written. Syncing blocks that are only preallocated also writes file
+        system metadata, which takes several times as long.
         """
         return self._make_spare(max(self._segment_size_bytes, BLOCK_SIZE_BYTES + room_bytes))
 
@@ -172,8 +174,9 @@ class SegmentFiles:
         return Spare(file, path, size_bytes)
 
     def make_segment(self, spare: Spare, header: SegmentHeader) -> None:
-        """Makes a spare a segment. Its name appears when all of it is durable, so a segment that
-        can be seen is whole; on return the name is durable as well.
+        """Durably turns a spare into a segment.
+
+        The file is renamed only after it is synced, so a visible segment is always complete.
         """
         spare.file.write_at(0, [header.encode()])
         spare.file.sync_data()
@@ -181,6 +184,6 @@ class SegmentFiles:
         self._disk.sync_directory(self._directory)
 
     def remove(self, header: SegmentHeader) -> None:
-        """Removes a segment, durably, so that those of a log always follow on one another."""
+        """Removes a segment and syncs the directory, so that a crash cannot leave a gap."""
         self._disk.remove(self.path(segment_name(header.segment_number)))
         self._disk.sync_directory(self._directory)

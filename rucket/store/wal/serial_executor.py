@@ -1,4 +1,4 @@
-"""For work on the newest segment that must not overlap: syncing it, and going on to the next."""
+"""Serializes the operations on the newest WAL segment that must not overlap: sync and rollover."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ if TYPE_CHECKING:
 
 
 class SerialExecutor:
-    """Runs blocking work, one piece after the other.
+    """Runs blocking operations sequentially.
 
-    Work that has begun goes on when its waiting task is cancelled. Before the next may begin,
-    `settle` gets its result: a second sync of a file may succeed because the first one has already
-    reported the failure of both.
+    An operation continues even if the waiting task is cancelled. Its result is passed to `settle`
+    before the next operation starts. This matters because a second sync may succeed only because
+    the first sync has already consumed the error.
     """
 
     def __init__(self, tasks: Tasks) -> None:
@@ -28,18 +28,19 @@ class SerialExecutor:
         self.is_busy = False
 
     async def idle(self) -> None:
-        """Returns when no work is being done."""
+        """Waits until no operation is running."""
         while self.is_busy:
-            # One for each task: a cancelled task cancels the promise that it waits for.
+            # Each task needs its own promise, because cancelling a task cancels the awaited
+            # promise.
             promise = self._tasks.promise()
             self._waiting.append(promise)
             await promise
 
     def submit(self, work: Callable[[], None], settle: Settle) -> Promise[OperatingError | None]:
-        """Does `work` in a thread that may block; no other work is being done.
+        """Runs `work` in a worker thread. The executor must be idle.
 
         Returns:
-            Its error; None if it succeeded.
+            A promise of the error, or of None on success.
         """
         assert not self.is_busy
         self.is_busy = True

@@ -1,8 +1,8 @@
-"""Reading the log while another process writes it: for consumers that follow it live.
+"""Tails the WAL while another process writes it.
 
-A tail reads up to the position that the index shows, and no further: records behind that aren't
-committed. Up to there every record is in its place, so an unreadable one is damaged, or has been
-removed. A tail keeps its place in the log, so each record is read once.
+A tail reads only up to the index's applied position, because later records are not committed. All
+records up to that position are complete, so an unreadable record has been damaged or removed. The
+tail keeps its file position, so each record is read only once.
 """
 
 from __future__ import annotations
@@ -31,11 +31,11 @@ _READ_SIZE_BYTES: Final = 64 * 1024
 
 @dataclass(slots=True)
 class _OpenSegment:
-    """A segment, and where its next frame is.
+    """An open segment and the position of its next frame.
 
     Attributes:
-        last_sequence_number: of the record before it.
-        following: the header of the next segment, once there is one.
+        last_sequence_number: The last record before that position.
+        following: The header of the next segment, once that segment exists.
     """
 
     file: File
@@ -48,9 +48,9 @@ class _OpenSegment:
 
 
 class LogTail:
-    """The records of the log in `directory`. All calls block.
+    """Reads the records of the WAL in `directory`. All calls block.
 
-    Use one for one consumer; `close` it in the end.
+    Use a separate instance for each consumer, and call `close` when finished.
     """
 
     def __init__(self, disk: Disk, directory: str) -> None:
@@ -59,14 +59,15 @@ class LogTail:
         self._segment: _OpenSegment | None = None
 
     def read(self, after: int, last: int, size_bytes_max: int) -> list[LogEntry]:
-        """The records behind `after`, up to `last`, which the index shows: at least one, and more
-        while they come to less than `size_bytes_max`.
+        """Reads the records after `after`, up to at most the applied record `last`.
+
+        Returns at least one record, and stops once the total size reaches `size_bytes_max`.
 
         Raises:
-            LogPositionLostError: the log doesn't reach back that far.
-            CorruptionError: one of them can't be read.
-            UnknownFormatError: a newer Rucket wrote the log.
-            DeviceError: the device refuses to read.
+            LogPositionLostError: The requested records have been truncated from the WAL.
+            CorruptionError: A record is unreadable.
+            UnknownFormatError: The WAL was written by a newer version of Rucket.
+            DeviceError: The device cannot be read.
         """
         assert after < last, "there is nothing to read"
         segment = self._segment
@@ -84,22 +85,22 @@ class LogTail:
             except LogPositionLostError:
                 if not found:
                     raise
-                break  # the next call raises it
+                break  # The next call raises the error.
             wanted = [each for each in frame.entries if after < each.sequence_number <= last]
             found += wanted
             size_bytes += sum(len(each.payload) for each in wanted)
         if found and found[-1].sequence_number < segment.last_sequence_number:
-            self.close()  # the rest of the frame is still to be read
+            self.close()  # The rest of the frame has not been returned yet.
         return found
 
     def close(self) -> None:
-        """Gives the file back."""
+        """Closes the current segment file."""
         if self._segment is not None:
             self._segment.file.close()
             self._segment = None
 
     def _seek(self, after: int) -> _OpenSegment:
-        """The beginning of the segment that holds the record behind `after`."""
+        """Opens the segment that contains the record following `after`."""
         names = segment_names(self._disk, self._directory)
         if not names:
             raise CorruptionError(self._directory, "there is no log")
@@ -108,7 +109,7 @@ class LogTail:
             try:
                 segment = self._open(name)
             except FileNotFoundError:
-                break  # let go this moment, and all before it
+                break  # This segment and all earlier segments have just been removed.
             if segment.header.first_sequence_number <= after + 1:
                 return segment
             segment.file.close()
@@ -127,7 +128,7 @@ class LogTail:
         return _OpenSegment(file, name, header, BLOCK_SIZE_BYTES, header.chain, before)
 
     def _following(self, segment: _OpenSegment) -> SegmentHeader | None:
-        """The header of the segment after `segment`, if there is one."""
+        """Returns the header of the segment after `segment`, if it exists."""
         if segment.following is None:
             name = segment_name(segment.header.segment_number + 1)
             try:
@@ -139,7 +140,7 @@ class LogTail:
         return segment.following
 
     def _next_frame(self, segment: _OpenSegment) -> Frame | None:
-        """The next frame of `segment`; None at its end."""
+        """Reads the next frame of `segment`. Returns None at the end of the segment."""
         following = self._following(segment)
         if following is not None and segment.offset >= following.previous_end:
             return None
@@ -154,7 +155,8 @@ class LogTail:
             or frame.first_sequence_number != segment.last_sequence_number + 1
         ):
             if following is None and self._has_moved(segment):
-                return self._next_frame(segment)  # the segment came to its end meanwhile
+                # The writer has just rolled over to a new segment.
+                return self._next_frame(segment)
             raise CorruptionError(
                 segment.name,
                 f"record {segment.last_sequence_number + 1}, at byte {segment.offset}, can't be "
@@ -166,20 +168,20 @@ class LogTail:
         return frame
 
     def _has_moved(self, segment: _OpenSegment) -> bool:
-        """Whether the next record is in another segment by now.
+        """Returns whether the next record is now in a different segment.
 
         Raises:
-            LogPositionLostError: it is in none: the segment was removed, and maybe later ones.
+            LogPositionLostError: The segment with the next record has been removed.
         """
         now = self._seek(segment.last_sequence_number)
         now.file.close()
         return now.name != segment.name
 
     def _enter_next(self, segment: _OpenSegment) -> _OpenSegment:
-        """The beginning of the next segment, if it goes on where this one ends."""
+        """Opens the next segment, after checking that it continues the current segment."""
         assert segment.following is not None
         ends = segment.following.previous_end, segment.following.previous_chain
-        # A node that has begun again with a checkpoint has another log.
+        # After a snapshot install, the node has a different WAL.
         if ends != (segment.offset, segment.chain) and not self._has_moved(segment):
             raise CorruptionError(
                 segment.name, f"the next segment says that it ends at byte {ends[0]}"
@@ -187,6 +189,6 @@ class LogTail:
         try:
             successor = self._open(segment_name(segment.following.segment_number))
         except FileNotFoundError:
-            successor = self._seek(segment.last_sequence_number)  # raises the right error
+            successor = self._seek(segment.last_sequence_number)  # Raises the appropriate error.
         segment.file.close()
         return successor

@@ -1,22 +1,22 @@
-"""The write-ahead log of one node: the `Log` port over the `Disk` port.
+"""The write-ahead log (WAL) of a node, which implements the `Log` port on the `Disk` port.
 
 ::
 
-    submit ──> pending ──> one batch at a time: stamp, encode, write, sync ──> apply
+    submit ──> pending ──> batch by batch: timestamp, encode, write, sync ──> apply
 
-While a batch is being synced, the next one gathers: the batch adapts to the load by itself and a
-lone writer waits for nothing but its own sync. As long as syncs are quick, the event loop waits for
-them itself, and commands gather in the sockets. A write or sync that fails stops the log for good:
-the state of the device is then unknown until recovery has read it back.
+The next batch accumulates while the current batch is synced. The batch size therefore adapts to the
+load, and a lone writer waits only for its own sync. While syncs are fast, they run on the event
+loop and new commands queue in the sockets. A failed write or sync stops the WAL permanently,
+because the state of the device is unknown until recovery has read it.
 
-Where the strategy is another than `always` (`rucket.store.sync_strategy`), a batch is applied once
-it is written, and synced later, beside the batches that follow. A frame's watermark still has the
-last record that was durable when it was written, and a segment gets a successor only when all of it
-is.
+With a strategy other than `always` (`rucket.store.sync_strategy`), a batch is applied as soon as it
+is written, and is synced later in the background. A frame's watermark is still the last record that
+was durable when the frame was written. A segment is always synced in full before the next segment
+starts.
 
-Opening reads the newest segment back (`rucket.store.wal.recovery`) and goes on in it. Where a crash
-has left bytes behind its end, the log goes on in a new segment, whose header says where the one
-before ends: those bytes are never read again.
+Opening the WAL recovers the newest segment (`rucket.store.wal.recovery`) and continues in that
+segment. If a crash has left a torn tail, the WAL starts a new segment instead. The new header
+records where the previous segment ends, so the torn bytes are never read again.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ PENDING_SIZE_BYTES_MAX = 64 * 1024 * 1024
 _BATCH_SIZE_BYTES_MAX = 4 * 1024 * 1024
 _BATCH_ENTRY_COUNT_MAX = 4096
 _QUICK_SYNC_S_MAX = 0.002
-"""During a longer sync the event loop reads new commands."""
+"""Slower syncs run in a thread, so that the event loop can read new commands."""
 _SPARE_RETRY_S = 10.0
 
 _logger = logging.getLogger(__name__)
@@ -80,14 +80,14 @@ class _Segment(NamedTuple):
 
 
 class Wal(Log):
-    """The log in `directory`. Call `open` first, in a thread that may block.
+    """The WAL in `directory`. Call `open` first, from a thread that may block.
 
     Args:
-        segment_size_bytes: the size of new segments; larger batches get larger ones.
-        segment_age_s: a segment that began so long ago gets a successor at the next write.
+        segment_size_bytes: Size of new segments. A segment is enlarged if a batch does not fit.
+        segment_age_s: A segment of this age is rolled over at the next write.
 
     Attributes:
-        synced_sequence_number: the newest entry that a power cut can't take, as far as is known.
+        synced_sequence_number: The newest entry that is known to be durable.
     """
 
     def __init__(
@@ -131,12 +131,12 @@ class Wal(Log):
         self._failure: LogFailedError | None = None
 
     def open(self) -> None:
-        """Reads the newest segment back, makes its records durable, and gets ready to go on.
+        """Recovers the newest segment, makes its records durable, and prepares for writing.
 
         Raises:
-            CorruptionError: acknowledged records are lost.
-            UnknownFormatError: a newer Rucket wrote it.
-            StorageFullError, DeviceError: the disk doesn't let us.
+            CorruptionError: Acknowledged records have been lost.
+            UnknownFormatError: The WAL was written by a newer version of Rucket.
+            StorageFullError, DeviceError: A disk operation failed.
         """
         names = self._files.prepare()
         self._segments = [
@@ -148,8 +148,10 @@ class Wal(Log):
         self._tell_segments()
 
     def _go_on_in(self, name: str) -> bool:
-        """Reads the newest segment back, and goes on in it if there are only zeros behind its end.
-        Else it needs a successor, whose header says where it ends. Returns whether it goes on.
+        """Recovers the newest segment and resumes writing to it if only zeros follow its last
+        frame.
+
+        Returns False if a new segment is needed, whose header will record where this segment ends.
         """
         header, _ = self._segments[-1]
         data, newest = self._files.read(name), None
@@ -171,9 +173,10 @@ class Wal(Log):
         return True
 
     def _start_segment(self, room_bytes: int) -> None:
-        """Makes a segment, with room for a frame of `room_bytes`, and goes on in it.
+        """Switches to a new segment that is large enough for a frame of `room_bytes`.
 
-        The segment before is made durable first: damage before a segment's end isn't a tail.
+        The previous segment is synced first, because recovery treats a torn frame in an older
+        segment as corruption.
         """
         if self.synced_sequence_number < self._end.last_sequence_number:
             self._sync_newest()
@@ -198,13 +201,14 @@ class Wal(Log):
         try:
             self._spare = await self._tasks.run_blocking(self._files.make_spare_in_advance)
         except OperatingError as error:
-            # No writer waits for it yet; the one that needs the segment meets the error again.
+            # No writer is waiting yet. The writer that needs the segment will hit the error again.
             self._no_spare_until_s = self._clock.monotonic_s() + _SPARE_RETRY_S
             _logger.warning("no spare log segment could be made: %s", error)
 
     def _prepare_spare_in_time(self) -> None:
-        """Starts on the next segment when half of this one is full, or half of its time is over,
-        so that no writer waits.
+        """Starts creating the next segment in the background, so that writers need not wait.
+
+        This happens when the current segment reaches half of its size or age limit.
         """
         if (
             self._spare is None
@@ -261,7 +265,7 @@ class Wal(Log):
                 timer.cancel()
 
     async def _until_work(self) -> None:
-        """Returns when there is a batch to write, and nothing that has to be synced before."""
+        """Waits until a batch is pending and no sync is due first."""
         while True:
             if self._failure is not None:
                 raise self._failure
@@ -292,24 +296,26 @@ class Wal(Log):
         return batch
 
     async def append(self, payloads: Sequence[bytes]) -> list[LogEntry]:
-        """Puts a batch into the log, as `run` does. For callers that choose the time, and don't
-        call `run`: one batch at a time.
+        """Appends a batch directly, for callers that schedule writes themselves and do not call
+        `run`.
+
+        Calls must not overlap.
 
         Raises:
-            StorageFullError: there is no room; nothing was written.
-            LogFailedError: a write or a sync failed.
+            StorageFullError: The disk is full. Nothing was written.
+            LogFailedError: A write or a sync failed.
         """
         return await self._by_itself(self._append(payloads))
 
     async def take_over(self, entries: list[LogEntry]) -> None:
-        """Puts records down that have their places and stamps already; otherwise as `append`."""
+        """Like `append`, for entries that already have sequence numbers and timestamps."""
         room_bytes = frame_size_bytes([entry.payload for entry in entries])
         await self._by_itself(
             self._write_frame(partial(self._put_down, entries, room_bytes), room_bytes)
         )
 
     def take_over_at_once(self, entries: list[LogEntry]) -> None:
-        """The same before anything runs. Blocks."""
+        """A blocking variant of `take_over` for use during startup."""
         room_bytes = frame_size_bytes([entry.payload for entry in entries])
         if self._end.offset + room_bytes > self._segments[-1].size_bytes:
             self._start_segment(room_bytes)
@@ -327,11 +333,11 @@ class Wal(Log):
         return entries
 
     async def _append(self, payloads: Sequence[bytes]) -> list[LogEntry]:
-        """Writes one frame, and syncs it where that is the strategy.
+        """Writes a frame, and syncs it if the strategy requires that.
 
         Raises:
-            StorageFullError: there is no room for a new segment; nothing was written.
-            DeviceError: a write or a sync failed.
+            StorageFullError: There is no space for a new segment. Nothing was written.
+            DeviceError: A write or a sync failed.
         """
         room_bytes = frame_size_bytes(payloads)
         return await self._write_frame(partial(self._write, payloads, room_bytes), room_bytes)
@@ -392,7 +398,7 @@ class Wal(Log):
         try:
             self._file.write_at(self._end.offset, [frame])
         except StorageFullError as error:
-            # The room was reserved and written, so this is a file system that lost it.
+            # The space was already allocated and written, so this is a file system fault.
             raise DeviceError(str(error)) from error
         if self._strategy.is_always:
             self._sync_newest()
@@ -406,7 +412,7 @@ class Wal(Log):
         """Syncs the newest segment.
 
         Raises:
-            DeviceError: the state of the device isn't known any more.
+            DeviceError: The sync failed, and the state of the device is unknown.
         """
         if self._file is None:
             return
@@ -431,7 +437,7 @@ class Wal(Log):
                 await self._begin_sync()
 
     def _begin_sync(self) -> Promise[OperatingError | None]:
-        """Begins a sync of all writes so far, which goes on beside later ones."""
+        """Starts a background sync of all writes so far."""
         self._schedule.began()
         last = self._end.last_sequence_number
 
@@ -450,7 +456,7 @@ class Wal(Log):
         return self._schedule.due_in_s(self._clock.monotonic_s()) <= 0
 
     async def _sync_in_time(self) -> None:
-        """Begins syncs that are due though nothing more is written."""
+        """Starts syncs that become due while no new writes arrive."""
         while self._failure is None:
             delay_s = self._schedule.due_in_s(self._clock.monotonic_s())
             if delay_s == math.inf:
@@ -480,13 +486,11 @@ class Wal(Log):
 
     @override
     async def read_barrier(self) -> None:
-        """Entries are applied before they are acknowledged, so on one node
-        there is nothing to wait for.
-        """
+        """Returns immediately, because a single node applies entries before acknowledging them."""
 
     @override
     def replay(self, after: int) -> Iterator[Sequence[LogEntry]]:
-        """Only before `run`."""
+        """Yields the entries after sequence number `after`. Must be called before `run`."""
         if after >= self._end.last_sequence_number:
             return
         firsts = [segment.header.first_sequence_number for segment in self._segments]
@@ -501,7 +505,7 @@ class Wal(Log):
             successor = begin = None
             if position + 1 < len(firsts):
                 successor = self._segments[position + 1].header
-            # Frames that `open` has checked are read again only from `after` on.
+            # Skip the frames before `after` that `open` has already verified.
             ends = self._ends.get(header.segment_number, [])
             if known := bisect_right(ends, after, key=attrgetter("last_sequence_number")):
                 begin = ends[known - 1]
@@ -527,12 +531,13 @@ class Wal(Log):
         self._hlc.observe(HlcTimestamp(hlc))
 
     def size_bytes(self) -> int:
-        """How much the segments take on disk."""
+        """Returns the disk space that the segments occupy."""
         return sum(segment.size_bytes for segment in self._segments)
 
     def first_within(self, size_bytes: int) -> int:
-        """The first record of the newest segments that together take no more than `size_bytes`, or
-        of the newest one alone.
+        """Returns the first record of the newest segments whose total size is within `size_bytes`.
+
+        The newest segment is always included.
         """
         segments = reversed(self._segments)
         header, room_bytes = next(segments)
@@ -545,7 +550,7 @@ class Wal(Log):
 
     @override
     def discard_before(self, sequence_number: int) -> None:
-        """Blocks. The newest segment always stays."""
+        """Removes the segments before `sequence_number`, but never the newest segment. Blocks."""
         while len(self._segments) > 1 and (
             self._segments[1].header.first_sequence_number <= sequence_number
         ):
@@ -554,7 +559,7 @@ class Wal(Log):
             self._tell_segments()
 
     def close(self) -> None:
-        """Gives the file back."""
+        """Closes the current segment file."""
         if self._file is not None:
             self._file.close()
 

@@ -1,22 +1,24 @@
-"""Compaction frees the room of deleted blobs: live records of a segment move, then it goes.
+"""Compaction reclaims the space of deleted blobs by moving live records out of a segment.
 
-::
+Each pass checks some relocation maps, scans all segments and rebuilds lost maps. It then compacts
+each segment that has enough dead space:
 
-    look at some maps ── survey all segments ── build lost maps again
-    for each with enough dead bytes:
-        lock ── judge each record ── is one missing? leave it
-        copy live records, each block verified ── is one damaged? leave it
-        sync the copies ── sync the maps that lead to them ── bury those deleted meanwhile
-        remove the segment
+1. Lock the segment and classify its records.
+2. Copy the live records, verifying each block.
+3. Sync the copies, and then the maps that point to them.
+4. Delete the copies of records that were deleted in the meantime.
+5. Remove the segment.
 
-Killed anywhere, it has lost nothing: before the maps, the copies are dead room of a finished
-segment; after them, the old segment's records are. Tombstones are looked for once the maps lead to
-the copies, and a deletion looks at the map once its tombstone is there (`PackedBlobs.delete`), so
-that no copy outlives its blob. Readers find a record where it was born, or by its map, and open
-ones stay readable. A segment that isn't locked has no writer: that one gave it up, or died.
+A crash at any point loses nothing. Before the maps are written, the copies are dead space in a
+closed segment. Afterwards, the records of the old segment are dead space.
 
-A segment is left as it is when a record that rows name, or a map leads to, isn't found in it, and
-when one doesn't verify: the scrubber has to look at that first.
+The compactor checks for tombstones after the maps point to the copies, and `PackedBlobs.delete`
+checks the map after writing its tombstone. A copy therefore never outlives its blob. Readers find a
+record at its original location or through the map, and open records stay readable. An unlocked
+segment has no writer, because the writer has closed the segment or died.
+
+A segment is skipped if a referenced or mapped record is missing from it, or if a record fails
+verification. The scrubber must deal with that damage first.
 """
 
 from __future__ import annotations
@@ -49,21 +51,21 @@ if TYPE_CHECKING:
     from rucket.store.blobs.packed.segment_writer import Reservation
 
     NamedBlobs = Callable[[bytes], Iterator[bytes]]
-    """The ids that rows name among those that were born in a segment of this device."""
+    """Returns the referenced IDs among the blobs first written to a segment of this device."""
 
 _OPEN_COST_BYTES: Final = 64 * 1024
 _HEADER_COST_BYTES: Final = 4096
 _MAP_COST_BYTES: Final = 64 * 1024
 _MAPS_PER_PASS: Final = 64
 _SETTLED_AFTER_MS: Final = 2000
-"""A segment that was written so long before it was surveyed shows any later write by its time."""
+"""If a segment's mtime was this old at scan time, any later write is sure to change the mtime."""
 
 _logger = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
 class _Known:
-    """A segment as it was surveyed."""
+    """The cached result of scanning a segment."""
 
     modified_ms: int
     surveyed_ms: int
@@ -77,12 +79,13 @@ class _Known:
 
 
 class Compactor:
-    """Compacts the segments of one device, in steps. Blocks; one thread at a time.
+    """Compacts the segments of a device in bounded steps. Blocking and not thread-safe.
 
     Args:
-        blobs: the device's; copies are written through it. No other process compacts them.
-        named_blobs: the blobs that rows name, from the index.
-        dead_ratio_min: the dead share of a segment from which on it is compacted, 0 to 1.
+        blobs: The packed blobs of the device, also used to write the copies. No other process may
+            compact them.
+        named_blobs: Looks up the referenced blobs in the index.
+        dead_ratio_min: Fraction of dead space, from 0 to 1, at which a segment is compacted.
     """
 
     def __init__(
@@ -111,13 +114,13 @@ class Compactor:
         self._passes = Passes(self._pass)
 
     def step(self) -> int:
-        """Does a bounded piece of work.
+        """Performs a bounded amount of work.
 
         Returns:
-            How many bytes it has read and written; 0 when a pass over all segments is complete.
+            The number of bytes read and written, or 0 when a pass over all segments is complete.
 
         Raises:
-            CorruptionError, DeviceError, StorageFullError: this pass can't go on.
+            CorruptionError, DeviceError, StorageFullError: The current pass cannot continue.
         """
         size_bytes = self._passes.step()
         return 0 if self._passes.is_complete else size_bytes
@@ -138,8 +141,10 @@ class Compactor:
         self._tell()
 
     def _check_maps(self) -> Iterator[int]:
-        """Reads some maps again, going on behind the last ones: readers of other processes fail on
-        a damaged one, while this process has most of them in memory.
+        """Rereads the next batch of relocation maps from disk.
+
+        This process has most maps cached and would not notice damage, but readers in other
+        processes fail on a damaged map.
         """
         there = set(self._directory.moved_map_ids())
         missing = self._map_ids - there
@@ -156,7 +161,7 @@ class Compactor:
             except CorruptionError as error:
                 _logger.error("%s", error)  # noqa: TRY400 - the message says it all
             self._damaged_maps.add(segment_id)
-            # The map in memory is whole: it is written to the device again at once.
+            # The cached map is intact, so write it back to the device immediately.
             with contextlib.suppress(CorruptionError):
                 places = self._blobs.moved.whole(segment_id)
                 if places:
@@ -171,7 +176,7 @@ class Compactor:
         )
 
     def _candidates(self) -> list[bytes]:
-        """The segments worth compacting, the emptiest first."""
+        """Returns the segments worth compacting, emptiest first."""
         found = [
             (segment.live_bytes / max(1, segment.size_bytes), segment_id)
             for segment_id, segment in self._known.items()
@@ -183,7 +188,7 @@ class Compactor:
     def _look(
         self, segment_id: bytes, known: _Known | None, lost: dict[bytes, dict[int, Place]]
     ) -> Iterator[int]:
-        """Surveys a segment, unless it is being written, or is as it was the last time."""
+        """Scans a segment, unless it is being written or is unchanged since the last scan."""
         path = self._directory.segment_path(segment_id)
         try:
             modified_ms = self._disk.modified_ms(path)
@@ -199,7 +204,7 @@ class Compactor:
                 return
             surveyed_ms = self._clock.wall_ms()
             contents = yield from self._contents(file, segment_id, path)
-            if contents.live:  # a power cut may leave a segment without header and records
+            if contents.live:  # A power failure may leave a segment without header and records.
                 self._check_header(file, segment_id, path)
             for record in contents.lost:
                 lost.setdefault(record.birth.segment_id, {})[record.birth.offset_bytes] = (
@@ -212,7 +217,7 @@ class Compactor:
             file.close()
 
     def _check_header(self, file: File, segment_id: bytes, path: str) -> None:
-        """Logs a damaged header; records have checks of their own."""
+        """Logs a warning if the segment header is damaged. Records have their own checksums."""
         try:
             header = decode_segment_header(file.read_at(0, _HEADER_COST_BYTES), path)
         except CorruptionError as error:
@@ -231,9 +236,9 @@ class Compactor:
         return contents
 
     def _rebuild(self, lost: dict[bytes, dict[int, Place]]) -> Iterator[int]:
-        """Writes the maps again that are missing or damaged."""
+        """Rebuilds missing or damaged relocation maps."""
         if self._damaged_maps:
-            # Of the segments that are being written, this process's own may hold moved records.
+            # A segment that this process is still writing may also contain moved records.
             for segment_id in self._directory.segment_ids():
                 if segment_id not in self._known:
                     yield from self._look_for_lost(segment_id, lost)
@@ -241,9 +246,9 @@ class Compactor:
             found = lost.get(segment_id, {})
             births = (birth_of(blob_id) for blob_id in self._named_blobs(segment_id))
             named = {birth.offset_bytes for birth in births if isinstance(birth, PackedBirth)}
-            # A record that no row names is a copy that a crash kept from being mapped before it was
-            # deleted, or a blob whose command is on its way: it is mapped as well, and may be an
-            # orphan.
+            # Unreferenced records are mapped too, and may turn out to be orphans. Such a record is
+            # either a blob whose command is still in flight, or a copy that a crash left unmapped
+            # before its blob was deleted.
             _logger.log(
                 logging.WARNING if named & found.keys() else logging.DEBUG,
                 "the map of segment %s was lost or damaged: built again with %d blobs",
@@ -290,7 +295,8 @@ class Compactor:
                 self._arrival_counts[segment_id],
             )
             if contents.lost:
-                del self._known[segment_id]  # the next pass looks at it, and maps them
+                # The next pass rescans the segment and maps the records.
+                del self._known[segment_id]
                 return
             if missing:
                 self._leave_alone(segment_id, missing)
@@ -306,9 +312,10 @@ class Compactor:
             finally:
                 copies.release()
             if self._damaged_maps:
-                return  # their other records are looked for first
+                return  # The other records of the damaged maps must be found first.
             map_cost_bytes = self._map(segment_id, contents, copies)
-            # A deletion that saw no map yet has its tombstone by now (`PackedBlobs.delete`).
+            # A delete that missed the new map has written its tombstone by now
+            # (`PackedBlobs.delete`).
             copies.bury_late()
             for birth in contents.deleted_and_moved:
                 removal.repeat_deletion(self._blobs, packed_blob_id(birth))
@@ -340,10 +347,10 @@ class Compactor:
         return counts
 
     def _map(self, segment_id: bytes, contents: SegmentContents, copies: _Copies) -> int:
-        """Has the maps lead to the copies, durably, and nowhere else into the segment.
+        """Durably points the maps at the copies and drops all other entries for the segment.
 
         Returns:
-            How many bytes that took.
+            The estimated number of bytes written.
         """
         changed: dict[bytes, dict[int, Place]] = {}
         for record, place in copies.made:
@@ -372,7 +379,7 @@ class Compactor:
         self._arrival_counts = counts
 
     def _find_map(self, segment_id: bytes) -> Mapping[int, Place]:
-        """The map of a segment; a damaged map counts as lost."""
+        """Returns the relocation map of a segment. A damaged map is treated as lost."""
         try:
             return self._blobs.moved.whole(segment_id)
         except CorruptionError as error:
@@ -383,7 +390,7 @@ class Compactor:
 
 
 class _Copies:
-    """Copies of records of one segment, in segments that this process writes."""
+    """Copies the records of a segment into segments that this process writes."""
 
     def __init__(self, blobs: PackedBlobs, file: File, path: str) -> None:
         self._blobs = blobs
@@ -393,10 +400,10 @@ class _Copies:
         self.made: list[tuple[KnownRecord, Place]] = []
 
     def copy(self, record: KnownRecord) -> int:
-        """Copies a record, each block verified; returns how many bytes that took.
+        """Copies a record, verifying each block. Returns the number of bytes read and written.
 
         Raises:
-            CorruptionError: it isn't what was written.
+            CorruptionError: The record is corrupt.
         """
         header = record.header
         data = record.blocks(self._file, self._path).read(0, header.data_size_bytes)
@@ -410,17 +417,17 @@ class _Copies:
         return 2 * header.record_size_bytes
 
     def sync(self) -> None:
-        """Returns once all of them survive a power cut."""
+        """Makes all copies durable."""
         for reservation in {held.segment_id: held for held in self._reservations}.values():
             reservation.sync()
 
     def release(self) -> None:
-        """Releases the places of the copies."""
+        """Releases the reservations of the copies."""
         for reservation in self._reservations:
             reservation.release()
 
     def bury_late(self) -> None:
-        """Deletes the copies of records that have been deleted since."""
+        """Deletes the copies of records that were deleted after being copied."""
         for record, _ in self.made:
             found = read_record_header(
                 self._file, record.place.segment_id, record.place.offset_bytes, self._path

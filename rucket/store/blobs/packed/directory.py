@@ -1,9 +1,9 @@
-"""The paths of segments and maps of moved blobs on a device.
+"""Paths of the segments and relocation maps on a device.
 
 ::
 
-    packed/X/ID.seg      a segment; ID is 12 hex digits, X the first
-    packed/moved/ID      where the blobs that were born in segment ID are now
+    packed/X/ID.seg      a segment. ID is 12 hex digits, and X is the first digit.
+    packed/moved/ID      current locations of the blobs that were first written to segment ID
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _DIRECTORY_COUNT: Final = 16
 
 
 class PackedDirectory:
-    """The paths below `root`. All calls but those of paths block."""
+    """The directory layout below `root`. All calls block, except those that only build a path."""
 
     def __init__(self, disk: Disk, root: str) -> None:
         self._disk = disk
@@ -32,7 +32,7 @@ class PackedDirectory:
         self.moved = posixpath.join(root, "moved")
 
     def prepare(self) -> None:
-        """Makes the directories."""
+        """Creates the directories."""
         for number in range(_DIRECTORY_COUNT):
             self._disk.make_directory(self._fan_out(number))
         self._disk.make_directory(self.moved)
@@ -45,7 +45,7 @@ class PackedDirectory:
         return posixpath.join(self._fan_out(_number(segment_id)), segment_id.hex() + _SUFFIX)
 
     def has_segment(self, segment_id: bytes) -> bool:
-        """Whether a segment is there."""
+        """Returns whether a segment exists."""
         try:
             self._disk.modified_ms(self.segment_path(segment_id))
         except FileNotFoundError:
@@ -57,12 +57,12 @@ class PackedDirectory:
         return posixpath.join(self.moved, segment_id.hex())
 
     def segment_ids(self) -> Iterator[bytes]:
-        """All segments, in order."""
+        """Yields the IDs of all segments, in order."""
         for number in range(_DIRECTORY_COUNT):
             yield from self._segment_ids_in(number)
 
     def birth_segment_ids(self, first: bytes) -> Iterator[bytes]:
-        """The segments from `first` on, in order, that are there or have a map."""
+        """Yields the IDs of segments that exist or have a map, in order, starting at `first`."""
         mapped = [segment_id for segment_id in self.moved_map_ids() if segment_id >= first]
         for number in range(_number(first), _DIRECTORY_COUNT):
             found = {segment_id for segment_id in mapped if _number(segment_id) == number}
@@ -74,7 +74,7 @@ class PackedDirectory:
         return _ids(name.removesuffix(_SUFFIX) for name in names if name.endswith(_SUFFIX))
 
     def moved_map_ids(self) -> list[bytes]:
-        """The segments that have a map, in order."""
+        """Returns the IDs of the segments that have a relocation map, in order."""
         return _ids(names_in(self._disk, self.moved))
 
 
@@ -83,7 +83,7 @@ def _number(segment_id: bytes) -> int:
 
 
 def _ids(names: Iterable[str]) -> list[bytes]:
-    """The ids among names; other files aren't ours."""
+    """Parses segment IDs from file names, ignoring unrelated files."""
     found = []
     for name in names:
         try:

@@ -1,13 +1,11 @@
-"""Group sync: one sync for all writers that wait for one.
+"""Group commit for segment files: a single sync covers all writers that are waiting.
 
-::
+The first writer of a group waits for any running sync, closes the group, syncs, and wakes the
+writers that joined in the meantime.
 
-    the first waits for the sync that is running, if any, closes the group, syncs, and tells ...
-    ... the others, who have joined the group until it was closed, and wait
-
-A group is closed right before its sync begins, so that the sync covers all its writes. No writer
-waits for a timer, and a lone one waits for nothing but the sync. After a failed sync the kernel
-takes unwritten pages for clean: a second one would succeed without them, so there is none.
+A group closes just before its sync begins, so the sync covers all writes of the group. There is no
+batching delay, and a lone writer waits only for the sync itself. A failed sync is never retried.
+The kernel marks the unwritten pages as clean, so a retry would succeed without writing them.
 """
 
 from __future__ import annotations
@@ -30,10 +28,10 @@ class _Group:
 
 
 class GroupSync:
-    """The syncs of one file. All calls block.
+    """Groups the syncs of a single file. All calls block.
 
     Attributes:
-        has_failed: whether a sync has; every later one fails, too.
+        has_failed: Whether a sync has failed. All later syncs then fail too.
     """
 
     def __init__(self, file: File, path: str, threads: Threads) -> None:
@@ -46,11 +44,11 @@ class GroupSync:
         self.has_failed = False
 
     def sync(self) -> None:
-        """Returns once everything that was written before the call survives a power cut.
+        """Makes all writes durable that completed before this call.
 
         Raises:
-            DeviceError, StorageFullError: it may not; nothing written to the file since the sync
-                before may.
+            DeviceError, StorageFullError: The sync failed. Any write since the previous sync may be
+                lost.
         """
         with self._lock:
             group = self._gathering
@@ -62,7 +60,7 @@ class GroupSync:
         else:
             group.done.wait()
         if group.error is not None:
-            # The system's own error stays the cause, as the `Disk` port has it.
+            # The `Disk` port requires the original OS error as the cause.
             cause = group.error.__cause__ or group.error
             raise DeviceError(f"{self._path}: {group.error}") from cause
 

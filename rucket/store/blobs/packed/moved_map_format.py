@@ -1,12 +1,12 @@
-r"""The bytes of a map of moved records. Pure: no files.
+"""Binary format of a relocation map. This module performs no I/O.
 
-    magic "RKTMOVED", format_version u16, zero u16, the segment the records were born in (6 bytes),
+    magic "RKTMOVED", format_version u16, zero u16, ID of the original segment (6 bytes),
     zero u16, entry count u32
-    entries    place there u32, device number u8, zero u8, segment id (6 bytes), place u32:
-               where the record is now; ordered by the first
-    crc u32    over all before
+    entries    original offset u32, then the current location: device number u8, zero u8,
+               segment ID (6 bytes), offset u32. Sorted by original offset.
+    crc u32    over all preceding bytes
 
-All numbers are little-endian; a place is an offset in units of 4,096 bytes.
+All numbers are little-endian. Offsets are in units of 4,096 bytes.
 """
 
 from __future__ import annotations
@@ -33,7 +33,9 @@ _CRC: Final = struct.Struct("<I")
 
 
 class Place(msgspec.Struct, frozen=True):
-    """The place of a record. A Struct, because one is made for every read."""
+    """The location of a record. This is a Struct for speed, because every read creates an
+    instance.
+    """
 
     device_number: int
     segment_id: bytes
@@ -41,11 +43,11 @@ class Place(msgspec.Struct, frozen=True):
 
 
 def encode_moved_map(segment_id: bytes, places: Mapping[int, Place]) -> bytes:
-    """The whole file.
+    """Encodes a relocation map file.
 
     Args:
-        segment_id: where the records were born.
-        places: where each is now, by its offset in bytes there.
+        segment_id: The segment to which the records were first written.
+        places: The current location of each record, keyed by original byte offset.
     """
     pieces = [_HEADER.pack(_MAGIC, MOVED_MAP_FORMAT_VERSION, 0, segment_id, 0, len(places))]
     pieces += [
@@ -63,12 +65,11 @@ def encode_moved_map(segment_id: bytes, places: Mapping[int, Place]) -> bytes:
 
 
 def decode_moved_map(data: bytes, segment_id: bytes, name: str) -> dict[int, Place]:
-    """The present places of the records born in a segment, by their offset in bytes there, in
-    order.
+    """Decodes the current locations of a segment's records, keyed and sorted by original offset.
 
     Raises:
-        UnknownFormatError: a newer Rucket wrote it.
-        CorruptionError: it isn't what was written, or is another segment's.
+        UnknownFormatError: The map was written by a newer version of Rucket.
+        CorruptionError: The map is corrupt or belongs to another segment.
     """
     if len(data) < _HEADER.size + _CRC.size or not data.startswith(_MAGIC):
         raise CorruptionError(name, "it is no map of moved blobs")

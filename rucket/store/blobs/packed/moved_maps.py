@@ -1,9 +1,9 @@
-"""Maps of the records that were moved from the place where they were born.
+"""Relocation maps, which locate records that have moved from their original segment.
 
-A map belongs to the segment its records were born in, and is there when some of them have been
-moved. It is written whole, aside, and renamed over the one before, so that every process sees the
-one or the other; only the compactor writes. Readers keep the maps they have used: an entry that has
-become stale names a segment that is gone, and is looked up again.
+A segment has a map once some of its records have moved. Only the compactor writes maps. It writes a
+temporary file and renames it over the old map, so every process sees either the old or the new
+version. Readers cache the maps that they use. A stale entry points to a removed segment, which
+causes a reload.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _ASIDE: Final = ".new"
 
 
 class MovedMaps:
-    """The maps of a device. All calls block."""
+    """The relocation maps of a device. All calls block."""
 
     def __init__(
         self, disk: Disk, directory: PackedDirectory, threads: Threads, device_number: int
@@ -42,30 +42,31 @@ class MovedMaps:
         self._are_durable = False
 
     def find(self, segment_id: bytes, offset_bytes: int) -> Place | None:
-        """The present place of the record born there, as far as is known without looking again."""
+        """Returns the current location of a moved record, using the cached map if available."""
         return self.whole(segment_id).get(offset_bytes)
 
     def find_again(self, segment_id: bytes, offset_bytes: int) -> Place | None:
-        """As `find`, from the disk."""
+        """Like `find`, but always reads the map from disk."""
         return self.load(segment_id).get(offset_bytes)
 
     def whole(self, segment_id: bytes) -> dict[int, Place]:
-        """The map of a segment, as far as is known without looking again. It isn't to be changed.
+        """Returns the map of a segment, from the cache if available. Do not modify the result.
 
         Raises:
-            CorruptionError, UnknownFormatError: as `load`.
+            CorruptionError, UnknownFormatError: See `load`.
         """
         with self._lock:
             kept = self._kept.get(segment_id)
         return self.load(segment_id) if kept is None else kept
 
     def load(self, segment_id: bytes) -> dict[int, Place]:
-        """The map of a segment, from the disk; empty if it has none. It isn't to be changed.
+        """Reads the map of a segment from disk. Do not modify the result.
+
+        The result is empty if the segment has no map.
 
         Raises:
-            CorruptionError: it isn't what was written. It can be built again from the segments,
-                which the compactor does.
-            UnknownFormatError: a newer Rucket wrote it.
+            CorruptionError: The map is corrupt. The compactor rebuilds it from the segments.
+            UnknownFormatError: The map was written by a newer version of Rucket.
         """
         path = self._directory.moved_map_path(segment_id)
         try:
@@ -79,8 +80,10 @@ class MovedMaps:
         return places
 
     def save(self, maps: Mapping[bytes, Mapping[int, Place]]) -> None:
-        """Replaces the maps of segments; returns once that survives a power cut. An empty map is
-        removed, which a power cut may undo: its records are gone then.
+        """Durably replaces the maps of the given segments.
+
+        An empty map is deleted. A power failure may undo that deletion, which is harmless because
+        the map's records no longer exist.
         """
         for segment_id, places in maps.items():
             path = self._directory.moved_map_path(segment_id)
@@ -98,9 +101,10 @@ class MovedMaps:
             self.make_durable()
 
     def make_durable(self) -> None:
-        """Returns once all maps survive a power cut; to be called before a segment is removed whose
-        records they lead elsewhere. A process that was killed, and a sync that failed, leave names
-        that only the page cache knows.
+        """Makes all maps durable. Call this before removing a segment whose records have moved.
+
+        A killed process or a failed sync can leave directory entries that exist only in the page
+        cache.
         """
         if not self._are_durable:
             self._disk.sync_directory(self._directory.moved)

@@ -1,14 +1,14 @@
-"""Small blobs of one device, packed into segments: no file, name or directory sync for each.
+"""Packs the small blobs of a device into segments, avoiding a file and directory sync per blob.
 
-A blob's id has the place where its record was born. There it is, until the compactor moves the live
-records of a segment elsewhere; then the segment is gone, and the map of its moved records has their
-places. So the usual read is one open file and one or two reads, and knows of no map. A record's
-bytes never change: only its tombstone is written over.
+A blob's ID contains the original location of its record. The record stays there until the compactor
+moves the live records and removes the segment. A relocation map then holds the new locations. A
+typical read therefore needs an open file and one or two reads, and no map lookup. Records are
+immutable except for their tombstone field.
 
-A record is there when its id is needed: a command that names it is only sent after `finish`, which
-has synced it, or handed it over to be synced later (`rucket.store.blobs.late_sync`). Records
-without a command (the gateway died in between) are orphans, which the maintenance process finds and
-deletes, as it does those whose tombstone a power cut has taken.
+A command references a blob only after `finish` has synced the record or queued it for a deferred
+sync (`rucket.store.blobs.late_sync`). If the gateway dies before sending the command, the record is
+an orphan. The maintenance process deletes orphans, including records whose tombstone was lost in a
+power failure.
 """
 
 from __future__ import annotations
@@ -62,22 +62,23 @@ if TYPE_CHECKING:
     from rucket.store.blobs.packed.segment_writer import Reservation
 
 BLOB_SIZE_BYTES_MAX: Final = 1024 * 1024 + 4096
-"""A MiB, and the tags that encryption adds to it."""
+"""1 MiB, plus space for the authentication tags that encryption adds."""
 
 _PADDING: Final = memoryview(bytes(RECORD_ALIGNMENT_BYTES))
 
 _MOVES_MAX: Final = 16
-"""How often a record may be moved during one search for it."""
+"""Maximum number of relocations that a single lookup follows."""
 
 _logger = logging.getLogger(__name__)
 
 
 class PackedBlobs:
-    """The packed blobs below `root`, which `prepare` has made once. All calls block.
+    """The packed blobs below `root`, which `prepare` must have initialized. All calls block.
 
     Args:
-        segment_size_bytes: of new segments, where there is room.
-        late: syncs finished blobs; None: they are synced at once, as moved ones always are.
+        segment_size_bytes: Size of new segments, if the device has enough free space.
+        late: Performs deferred syncs. If None, finished blobs are synced immediately. Moved blobs
+            are always synced immediately.
     """
 
     def __init__(
@@ -99,20 +100,20 @@ class PackedBlobs:
         self._files = SegmentFiles(ports.disk, self.directory, ports.threads)
 
     def prepare(self) -> None:
-        """Makes the directories."""
+        """Creates the directories."""
         self.directory.prepare()
 
     def close(self) -> None:
-        """Gives up the open segment, and closes the others."""
+        """Closes the segment that is being written and all segments that are open for reading."""
         self.writer.close()
         self._files.close()
 
     def close_removed(self) -> None:
-        """Gives back the room of removed segments that were kept open. For every now and then."""
+        """Frees the disk space of removed segments that are still open. Call this periodically."""
         self._files.close_removed()
 
     def create(self, size_bytes: int) -> PackedBlobWriter:
-        """Starts a blob of exactly `size_bytes`; writing all of them at once is cheapest."""
+        """Starts a blob of exactly `size_bytes`. Writing all data in a single call is cheapest."""
         return PackedBlobWriter(
             self.writer, self._clock, self.device_number, size_bytes, self._late
         )
@@ -120,8 +121,9 @@ class PackedBlobs:
     def store_all(
         self, bodies: Sequence[Buffer], named: Callable[[list[BlobId]], None] | None = None
     ) -> list[BlobId]:
-        """See `Blobs.store_all`. Their records lie side by side: one write, one sync. `named` is
-        told the ids before that sync.
+        """See `Blobs.store_all`. The records are adjacent and need a single write and sync.
+
+        `named` is called with the IDs before the sync.
         """
         sizes = [record_size_bytes(len(body), BLOCK_SIZE_BYTES) for body in bodies]
         place = self.writer.reserve(sum(sizes))
@@ -144,7 +146,7 @@ class PackedBlobs:
     def _records(
         self, place: Reservation, bodies: Sequence[Buffer], sizes: Sequence[int]
     ) -> tuple[list[BlobId], list[Buffer]]:
-        """The ids of blobs whose records follow each other from `place` on, and the bytes there."""
+        """Lays out consecutive records starting at `place`. Returns their blob IDs and buffers."""
         segment_id, written_ms = place.segment_id, self._clock.wall_ms()
         blob_ids: list[BlobId] = []
         buffers: list[Buffer] = []
@@ -196,7 +198,7 @@ class PackedBlobs:
                     self._files, segment, place.offset_bytes, blob_id, bytes(data)
                 )
         except (CorruptionError, FileNotFoundError, OSError):
-            pass  # `open` comes to the same, and says so
+            pass  # `open` will hit the same error and raise it.
         self._files.release(segment)
         return None
 
@@ -210,11 +212,11 @@ class PackedBlobs:
             raise
 
     def delete(self, blob_id: BlobId) -> None:
-        """See `Blobs.delete`. Not durable: a blob that a power cut brings back is still garbage.
+        """See `Blobs.delete`. Not synced, because a blob that reappears is still garbage.
 
-        The compactor of another process may be moving the record. It looks for a tombstone after
-        its map leads to the copy, and the map is looked at here after the tombstone is written: one
-        of the two sees the other, and buries the copy.
+        The compactor may be moving the record in another process. The compactor updates the map and
+        then checks for a tombstone, while this method writes the tombstone and then checks the map.
+        At least one side therefore sees the other's change and deletes the copy.
         """
         birth = _birth_place(blob_id)
         place = birth
@@ -226,7 +228,9 @@ class PackedBlobs:
             place = found
 
     def bury(self, blob_id: BlobId, place: Place) -> None:
-        """Writes a tombstone onto a record, even a damaged one, if its segment is there."""
+        """Writes a tombstone to a record, even a damaged record. Does nothing if the segment is
+        gone.
+        """
         path = self.directory.segment_path(place.segment_id)
         try:
             file = self.disk.open(path, writable=True)
@@ -236,13 +240,13 @@ class PackedBlobs:
             found = read_record_header(file, place.segment_id, place.offset_bytes, path)
             is_another = found is not None and found.header and found.header.blob_id != blob_id
             if not is_another and not (found is not None and found.is_deleted):
-                # With the magic, which may be damaged.
+                # Also rewrite the magic number, which may be damaged.
                 file.write_at(place.offset_bytes, [RECORD_MAGIC, TOMBSTONE])
         finally:
             file.close()
 
     def current_place(self, blob_id: BlobId) -> Place:
-        """The place of a blob's record, whether it exists or not."""
+        """Returns the location of a blob's record, whether or not the record exists."""
         birth = _birth_place(blob_id)
         moved = self.moved.find_again(birth.segment_id, birth.offset_bytes)
         return birth if moved is None else moved
@@ -267,11 +271,14 @@ class PackedBlobs:
         return found[:limit]
 
     def _born_in(self, segment_id: bytes) -> list[tuple[BlobId, int]]:
-        """The blobs that were born in a segment and are there, wherever, in the order of ids."""
+        """Returns the existing blobs that were first written to a segment, in ID order.
+
+        Blobs that have since moved are included.
+        """
         try:
             moved = self.moved.load(segment_id)
         except (CorruptionError, UnknownFormatError) as error:
-            # Its moved blobs can't be found; all others are listed nevertheless.
+            # The moved blobs cannot be located, but all other blobs are still listed.
             _logger.warning("%s", error)
             moved = {}
         written: dict[int, int] = {}
@@ -296,13 +303,14 @@ class PackedBlobs:
         return [(self._id_of(segment_id, at), written[at]) for at in sorted(written)]
 
     def salvage(self, blob_id: BlobId) -> bytes:
-        """A blob as the file it would have been (`rucket.store.blobs.blob_file_format`), even if
-        its data is damaged. Where its header can't be read: the bytes between the records around
-        it.
+        """Returns a packed blob in the format of a blob file, even if its data is damaged.
+
+        See `rucket.store.blobs.blob_file_format`. If the record header is unreadable, returns the
+        raw bytes between the neighbouring records.
 
         Raises:
-            FileNotFoundError: there is none.
-            DeviceError: it can't be read, or its place isn't known.
+            FileNotFoundError: The blob does not exist.
+            DeviceError: The blob cannot be read, or its location is unknown.
         """
         try:
             place = self.current_place(blob_id)
@@ -359,7 +367,7 @@ def _birth_place(blob_id: BlobId) -> Place:
 
 
 class PackedBlobWriter(BlobWriter):
-    """The `BlobWriter` port."""
+    """Implements the `BlobWriter` port for a packed blob."""
 
     def __init__(
         self,
@@ -417,9 +425,10 @@ class PackedBlobWriter(BlobWriter):
 
     @override
     def abort(self) -> None:
-        """Leaves the written part as dead room."""
+        """Abandons the blob and leaves any written data as dead space."""
         place = self._place
-        if place is None or place.is_released or self._is_finished:  # it may be synced later
+        # A deferred sync may be pending.
+        if place is None or place.is_released or self._is_finished:
             return
         try:
             if self._has_header:

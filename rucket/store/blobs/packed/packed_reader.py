@@ -1,4 +1,4 @@
-"""Reading one packed blob, whose record has a header and blocks with checks."""
+"""Reads a packed blob from its record, which has a header and checksummed blocks."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ if TYPE_CHECKING:
 
 
 class DeletedError(FileNotFoundError):
-    """The record is there, with a tombstone."""
+    """The record exists but has a tombstone."""
 
 
 class PackedBlobReader:
-    """The `BlobReader` port.
+    """Implements the `BlobReader` port for a packed blob.
 
     Args:
-        data: the record's first `RECORD_ALIGNMENT_BYTES`.
+        data: The first `RECORD_ALIGNMENT_BYTES` bytes of the record.
     """
 
     __slots__ = ("_blocks", "_data", "_files", "_segment", "size_bytes")
@@ -52,7 +52,7 @@ class PackedBlobReader:
         self._blocks = VerifiedBlocks(
             file, start, self.size_bytes, header.block_size_bytes, header.checks, name
         )
-        # All of a small blob has been read already.
+        # For a small blob, the header read has already fetched all the data.
         end = header.size_bytes + self.size_bytes
         self._data = data[header.size_bytes : end] if end <= len(data) else None
         self._files = files

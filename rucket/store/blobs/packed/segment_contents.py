@@ -1,18 +1,16 @@
-"""The records of a segment, live and dead. Blocks.
+"""Classifies the records of a segment as live, dead or lost. All calls block.
 
 ::
 
-    record          its birth place      the map of its birth segment     it is
-    tombstone       -                    -                                dead, and so is the record
-                                                                          that a map leads to
-    born here       -                    has no entry                     live
-    born here       -                    has an entry                     dead: a copy is alive
-    born elsewhere  -                    names this place                 live
-    born elsewhere  segment is there     names another place, or none     dead: a copy that a crash
-                                                                          kept from being mapped
-    born elsewhere  segment is gone      names another place              dead: left behind
-    born elsewhere  segment is gone      has no entry                     lost: the map is, or was
-                                                                          never needed any more
+    record       original segment  entry in the map       state
+    tombstone    -                 -                      dead, as is any mapped copy
+    original     -                 none                   live
+    original     -                 present                dead (a copy is live)
+    moved here   -                 this location          live
+    moved here   exists            elsewhere, or none     dead (a crash left the copy unmapped)
+    moved here   removed           elsewhere              dead (superseded by a later move)
+    moved here   removed           none                   lost (the map was lost, or the record
+                                                          is no longer needed)
 """
 
 from __future__ import annotations
@@ -37,14 +35,14 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class KnownRecord:
-    """A record whose header can be read."""
+    """A record with a readable header."""
 
     place: Place
     birth: PackedBirth
     header: RecordHeader
 
     def blocks(self, file: File, path: str) -> VerifiedBlocks:
-        """Its bytes, verified as they are read. Blocks."""
+        """Returns a blocking reader that verifies the record's data."""
         header, offset_bytes = self.header, self.place.offset_bytes
         return VerifiedBlocks(
             file,
@@ -58,18 +56,18 @@ class KnownRecord:
 
 @dataclass(slots=True)
 class SegmentContents:
-    """The result of a walk.
+    """The result of scanning a segment.
 
     Attributes:
-        live: records to be kept.
-        lost: records that no map leads to, though their birth segment is gone.
-        dead_arrivals: births of records that were moved here, and then deleted.
-        deleted_and_moved: births of records with a tombstone, where a map leads elsewhere: the
-            compactor was killed before it could bury the copies.
-        deleted: the places of tombstones.
-        arrival_count: records, live or dead, that maps lead to.
-        buried_count: tombstones on records whose headers can't be read.
-        damages: headers that can't be read and have no tombstone.
+        live: Records that must be kept.
+        lost: Records that have no map entry although their original segment is gone.
+        dead_arrivals: Original locations of the records that were moved here and then deleted.
+        deleted_and_moved: Original locations of deleted records whose map entry points elsewhere.
+            The compactor was killed before it could delete those copies.
+        deleted: Offsets of the records that have a tombstone.
+        arrival_count: Number of records, live or dead, that a map points to.
+        buried_count: Number of tombstones on records with unreadable headers.
+        damages: Descriptions of unreadable headers that have no tombstone.
     """
 
     size_bytes: int
@@ -84,7 +82,7 @@ class SegmentContents:
 
     @property
     def live_size_bytes(self) -> int:
-        """The room that live records take."""
+        """The space that the live records occupy."""
         return sum(record.header.record_size_bytes for record in self.live)
 
     def missing(
@@ -95,12 +93,13 @@ class SegmentContents:
         moved_here_count: int,
         is_elsewhere: Callable[[BlobId], bool] = lambda _: False,
     ) -> str:
-        """The records that should be there and aren't; empty if none.
+        """Describes the expected records that are missing. Returns an empty string if there are
+        none.
 
         Args:
-            named_blobs: the ids that rows name among those that were born here.
-            moved_here_count: how many records maps lead to.
-            is_elsewhere: whether another device has a blob.
+            named_blobs: The referenced IDs among the blobs first written to this segment.
+            moved_here_count: Number of map entries that point into this segment.
+            is_elsewhere: Returns whether another device has a blob.
         """
         there = {
             each.birth.offset_bytes for each in self.live if each.birth.segment_id == segment_id
@@ -108,7 +107,7 @@ class SegmentContents:
         for blob_id in named_blobs:
             birth = birth_of(blob_id)
             if not isinstance(birth, PackedBirth):
-                continue  # it only looks like one of these
+                continue  # The ID only resembles a packed ID.
             at = birth.offset_bytes
             is_known = at in there or at in self.deleted or at in moved
             if not is_known and not is_elsewhere(BlobId(blob_id)):
@@ -121,7 +120,7 @@ class SegmentContents:
 
 @dataclass(frozen=True, slots=True)
 class SegmentSurvey:
-    """Judges the records of segments."""
+    """Classifies the records of segments."""
 
     device_number: int
     find_map: FindMap
@@ -130,10 +129,10 @@ class SegmentSurvey:
     def survey(
         self, file: File, segment_id: bytes, path: str, contents: SegmentContents
     ) -> Iterator[None]:
-        """Goes through a segment and fills `contents`; yields after each record.
+        """Scans a segment into `contents`, yielding after each record.
 
         Raises:
-            DeviceError: it can't be read.
+            DeviceError: The segment cannot be read.
         """
         own_map = self.find_map(segment_id)
         for found in walk_segment(file, segment_id, path):

@@ -1,7 +1,7 @@
-"""Open segments to read from, shared by all readers of a process.
+"""A cache of open segment files, shared by all readers in a process.
 
-A removed segment stays readable while it is open, and takes its room on the device until it is
-closed: `close_removed`, called every now and then, closes segments that only the cache holds.
+A removed segment stays readable and occupies disk space until it is closed. `close_removed` runs
+periodically and closes removed segments that only the cache still holds.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ OPEN_SEGMENTS_MAX: Final = 256
 
 
 class SharedSegment:
-    """An open segment; a reader that gets one from `SegmentFiles` releases it there."""
+    """A reference-counted open segment. Acquire and release it through `SegmentFiles`."""
 
     __slots__ = ("file", "holder_count", "is_cached", "path", "segment_id")
 
@@ -33,7 +33,7 @@ class SharedSegment:
 
 
 class SegmentFiles:
-    """A cache of at most `open_max` unused ones. All calls block."""
+    """Caches open segments, keeping at most `open_max` idle files. All calls block."""
 
     def __init__(
         self,
@@ -49,10 +49,10 @@ class SegmentFiles:
         self._cached: OrderedDict[bytes, SharedSegment] = OrderedDict()
 
     def acquire(self, segment_id: bytes) -> SharedSegment:
-        """A segment, open for reading.
+        """Returns a segment that is open for reading.
 
         Raises:
-            FileNotFoundError: there is no such segment any more.
+            FileNotFoundError: The segment no longer exists.
         """
         if (cached := self.acquire_open(segment_id)) is not None:
             return cached
@@ -60,7 +60,7 @@ class SegmentFiles:
         opened = SharedSegment(self._disk.open(path), segment_id, path)
         opened.holder_count = 1
         with self._lock:
-            if segment_id in self._cached:  # another thread was as fast
+            if segment_id in self._cached:  # Another thread opened the segment concurrently.
                 opened.is_cached = False
                 return opened
             self._cached[segment_id] = opened
@@ -70,7 +70,7 @@ class SegmentFiles:
         return opened
 
     def acquire_open(self, segment_id: bytes) -> SharedSegment | None:
-        """A segment if it is open already. Doesn't block."""
+        """Acquires a segment only if it is already open. Does not block."""
         with self._lock:
             segment = self._cached.get(segment_id)
             if segment is not None:
@@ -87,7 +87,7 @@ class SegmentFiles:
             segment.file.close()
 
     def close_removed(self) -> None:
-        """Lets go of segments that have been removed."""
+        """Evicts segments that have been removed from the disk."""
         with self._lock:
             cached = list(self._cached.values())
         for segment in cached:
@@ -98,16 +98,16 @@ class SegmentFiles:
                     unused = self._drop(segment.segment_id)
                 _close([unused])
             except DeviceError:
-                continue  # its state isn't known now
+                continue  # The state of the segment cannot be determined now.
 
     def close(self) -> None:
-        """Lets go of all."""
+        """Evicts all segments."""
         with self._lock:
             unused = [self._drop(segment_id) for segment_id in list(self._cached)]
         _close(unused)
 
     def _drop(self, segment_id: bytes) -> SharedSegment | None:
-        """Takes a segment out of the cache; returns it if no reader holds it any more."""
+        """Evicts a segment, and returns it if no reader still holds it."""
         segment = self._cached.pop(segment_id, None)
         if segment is None:
             return None

@@ -1,21 +1,20 @@
-r"""The bytes of a segment of packed blobs. Pure: no files.
+r"""Binary format of a segment of packed blobs. This module performs no I/O.
 
     segment header   magic "RKTSEG\0\0", format_version u16, device number u8, zero u8,
-                     segment id (6 bytes), zero u16, crc u32 over the 20 bytes before;
+                     segment ID (6 bytes), zero u16, crc u32 over the preceding 20 bytes,
                      zeros up to byte 4,096
-    records          each at a multiple of 4,096 bytes: header, data, anything up to the next
-                     multiple. Other blocks are zeros, or of an unfinished record
-
+    records          aligned to 4,096 bytes: header, data, arbitrary padding. Other blocks
+                     contain zeros or part of an unfinished record.
     record header    magic "RKTR"
-                     tombstone, 8 bytes: zeros, or "\xD7DELETED" where the blob was deleted
-                     crc u32, over the segment id, the record's place (u32) and all that follows
-                     format_version u16, zero u16, blob id (16 bytes), data_size u32,
+                     tombstone, 8 bytes: zeros, or "\xD7DELETED" if the blob was deleted
+                     crc u32 over the segment ID, the record offset (u32) and the fields below
+                     format_version u16, zero u16, blob ID (16 bytes), data_size u32,
                      block_size u32, written_ms u64
                      a CRC32C, u32, for each block of the data
 
-All numbers are little-endian; a place is an offset in units of 4,096 bytes. The header's crc covers
-its place, and the id of a segment is random: bytes of an object that look like a record can't pass
-for one. The tombstone is outside the crc, so that it can be written over.
+All numbers are little-endian. Offsets are in units of 4,096 bytes. The header CRC covers the record
+offset and the random segment ID, so object data that resembles a record is never mistaken for a
+record. The CRC excludes the tombstone, so the tombstone can be written in place.
 """
 
 from __future__ import annotations
@@ -48,7 +47,7 @@ _BODY_OFFSET: Final = _PREFIX.size
 _CHECKS_OFFSET: Final = _BODY_OFFSET + _BODY.size
 _CHECK_SIZE_BYTES: Final = 4
 _NO_TOMBSTONE: Final = bytes(len(TOMBSTONE))
-# A tombstone that a power cut tore begins as one and goes on with zeros.
+# A tombstone torn by a power failure is a prefix of the tombstone followed by zeros.
 _TOMBSTONES: Final = frozenset(
     TOMBSTONE[:size].ljust(len(TOMBSTONE), b"\0") for size in range(1, len(TOMBSTONE) + 1)
 )
@@ -56,7 +55,7 @@ _BLOCKS_MAX: Final = (RECORD_ALIGNMENT_BYTES - _CHECKS_OFFSET) // _CHECK_SIZE_BY
 
 
 class NoRecordError(CorruptionError):
-    """Nothing here looks like the beginning of a record."""
+    """No record starts at this offset."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,11 +67,11 @@ class SegmentHeader:
 
 
 class RecordHeader(msgspec.Struct, frozen=True):
-    """The header of a record. A Struct, because one is made for every read.
+    """The header of a record. This is a Struct for speed, because every read creates an instance.
 
     Attributes:
-        checks: the CRC32C of each block; the last block may be short.
-        is_deleted: whether it has a tombstone.
+        checks: The CRC32C of each block. The last block may be short.
+        is_deleted: Whether the record has a tombstone.
     """
 
     blob_id: bytes
@@ -84,28 +83,28 @@ class RecordHeader(msgspec.Struct, frozen=True):
 
     @property
     def size_bytes(self) -> int:
-        """Of the header itself: how far behind the record's beginning the data begins."""
+        """The size of the header, which is also the offset of the data within the record."""
         return header_size_bytes(len(self.checks))
 
     @property
     def record_size_bytes(self) -> int:
-        """Of the whole record, padding included."""
+        """The size of the whole record, including padding."""
         return record_size_bytes(self.data_size_bytes, self.block_size_bytes)
 
 
 def header_size_bytes(block_count: int) -> int:
-    """How much room a record's header takes."""
+    """Returns the size of a record header."""
     return _CHECKS_OFFSET + block_count * _CHECK_SIZE_BYTES
 
 
 def record_size_bytes(data_size_bytes: int, block_size_bytes: int) -> int:
-    """How much room a record takes."""
+    """Returns the size of a record, including header and padding."""
     size_bytes = header_size_bytes(-(-data_size_bytes // block_size_bytes)) + data_size_bytes
     return -(-size_bytes // RECORD_ALIGNMENT_BYTES) * RECORD_ALIGNMENT_BYTES
 
 
 def encode_segment_header(header: SegmentHeader) -> bytes:
-    """The first bytes of a segment; zeros follow."""
+    """Encodes the segment header, without the zero padding that follows it."""
     packed = _SEGMENT.pack(
         _SEGMENT_MAGIC, SEGMENT_FORMAT_VERSION, header.device_number, 0, header.segment_id, 0
     )
@@ -113,11 +112,11 @@ def encode_segment_header(header: SegmentHeader) -> bytes:
 
 
 def decode_segment_header(data: bytes, name: str) -> SegmentHeader:
-    """The header that `data` begins with.
+    """Decodes the segment header at the start of `data`.
 
     Raises:
-        UnknownFormatError: a newer Rucket wrote it.
-        CorruptionError: it isn't what was written.
+        UnknownFormatError: The segment was written by a newer version of Rucket.
+        CorruptionError: The header is corrupt.
     """
     if len(data) < _SEGMENT.size + _CRC.size or not data.startswith(_SEGMENT_MAGIC):
         raise CorruptionError(name, "it doesn't begin with the header of a segment of blobs")
@@ -130,7 +129,7 @@ def decode_segment_header(data: bytes, name: str) -> SegmentHeader:
 
 
 def encode_record_header(header: RecordHeader, segment_id: bytes, offset_bytes: int) -> bytes:
-    """The header of a record that stands at `offset_bytes` of a segment, without a tombstone."""
+    """Encodes the header of a live record located at `offset_bytes` in a segment."""
     body = _BODY.pack(
         RECORD_FORMAT_VERSION,
         0,
@@ -146,17 +145,18 @@ def encode_record_header(header: RecordHeader, segment_id: bytes, offset_bytes: 
 def decode_record_header(
     data: bytes, segment_id: bytes, offset_bytes: int, name: str
 ) -> RecordHeader:
-    """The header of the record that stands at `offset_bytes` of a segment.
+    """Decodes the header of the record at `offset_bytes` in a segment.
 
     Args:
-        data: the record's first `RECORD_ALIGNMENT_BYTES`, or all of it if it is shorter.
-        segment_id: of the segment's name.
-        offset_bytes: of `data`.
+        data: The first `RECORD_ALIGNMENT_BYTES` bytes of the record, or the whole record if
+            shorter.
+        segment_id: The ID from the segment's file name.
+        offset_bytes: The offset of `data` in the segment.
 
     Raises:
-        NoRecordError: no record begins here, or its first bytes are damaged.
-        UnknownFormatError: a newer Rucket wrote it.
-        CorruptionError: it isn't what was written.
+        NoRecordError: No record starts here, or its first bytes are damaged.
+        UnknownFormatError: The record was written by a newer version of Rucket.
+        CorruptionError: The header is corrupt.
     """
     if len(data) < _CHECKS_OFFSET or not data.startswith(RECORD_MAGIC):
         raise NoRecordError(name, "no record begins there")
@@ -180,7 +180,7 @@ def decode_record_header(
 
 
 def has_tombstone(data: bytes) -> bool:
-    """Whether `data` begins a record, however damaged, that has been deleted."""
+    """Returns whether `data` starts a deleted record, even if the record is otherwise damaged."""
     tombstone = data[TOMBSTONE_OFFSET_BYTES : TOMBSTONE_OFFSET_BYTES + len(TOMBSTONE)]
     return data.startswith(RECORD_MAGIC) and tombstone in _TOMBSTONES
 

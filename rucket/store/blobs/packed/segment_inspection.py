@@ -1,4 +1,4 @@
-"""Taking packed blobs and their segments apart, without stopping at the first damage. Blocks."""
+"""Inspects packed blobs and segments and reports all damage. All calls block."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ if TYPE_CHECKING:
 
 @dataclass(slots=True)
 class RecordInspection:
-    """A packed blob.
+    """The result of inspecting a packed blob.
 
     Attributes:
-        header: None if it can't be read.
-        data_offset_bytes: where its data begins in the segment; 0 if that is unknown.
-        damage: other than of blocks; empty if there is none.
-        damaged_blocks: numbers of the blocks whose checks don't fit.
+        header: The record header, or None if it is unreadable.
+        data_offset_bytes: Offset of the data in the segment, or 0 if unknown.
+        damage: Description of any damage outside the data blocks, or an empty string.
+        damaged_blocks: Numbers of the blocks with a checksum mismatch.
     """
 
     path: str
@@ -45,17 +45,17 @@ class RecordInspection:
 
     @property
     def is_whole(self) -> bool:
-        """Whether it is what was written."""
+        """Whether the record is intact."""
         return not self.damage and not self.damaged_blocks
 
 
 def inspect_packed_blob(packed: PackedBlobs, blob_id: BlobId) -> RecordInspection:
-    """Reads a packed blob to its end, deleted or not.
+    """Reads a whole packed blob, even a deleted blob, and records any damage.
 
     Raises:
-        FileNotFoundError: its segment is gone.
-        CorruptionError: the map with its place isn't what was written.
-        DeviceError: it can't be read.
+        FileNotFoundError: The segment no longer exists.
+        CorruptionError: The relocation map for the blob is corrupt.
+        DeviceError: The blob cannot be read.
     """
     place = packed.current_place(blob_id)
     path = packed.directory.segment_path(place.segment_id)
@@ -76,7 +76,7 @@ def inspect_packed_blob(packed: PackedBlobs, blob_id: BlobId) -> RecordInspectio
 
 
 def damaged_blocks(file: File, header: RecordHeader, offset_bytes: int) -> list[int]:
-    """The numbers of the blocks of a record whose checks don't fit."""
+    """Returns the numbers of a record's blocks that have a checksum mismatch."""
     found = []
     for number, check in enumerate(header.checks):
         start = number * header.block_size_bytes
@@ -87,11 +87,11 @@ def damaged_blocks(file: File, header: RecordHeader, offset_bytes: int) -> list[
 
 
 def segment_records(packed: PackedBlobs, segment_id: bytes) -> Iterator[FoundRecord]:
-    """The records of a segment, in order.
+    """Yields the records of a segment, in order.
 
     Raises:
-        FileNotFoundError: there is no such segment.
-        DeviceError: it can't be read.
+        FileNotFoundError: The segment does not exist.
+        DeviceError: The segment cannot be read.
     """
     path = packed.directory.segment_path(segment_id)
     with closing(packed.disk.open(path)) as file:
@@ -100,13 +100,12 @@ def segment_records(packed: PackedBlobs, segment_id: bytes) -> Iterator[FoundRec
 
 @dataclass(slots=True)
 class SegmentsCheck:
-    """All segments and maps of a device.
+    """The result of checking all segments and relocation maps of a device.
 
     Attributes:
-        lost: ids of blobs that are there, but that no map leads to, by the segment they were born
-            in.
-        problems: names of files, each with its damage.
-        unreadable_count: headers of records that can't be read; a crash may have left them.
+        lost: IDs of the blobs that exist but have no map entry, keyed by original segment.
+        problems: Pairs of a file name and a description of the damage.
+        unreadable_count: Number of unreadable record headers. A crash can leave such headers.
     """
 
     segment_count: int = 0
@@ -118,10 +117,10 @@ class SegmentsCheck:
 
 
 def check_all_segments(packed: PackedBlobs, progress: Callable[[int, int], None]) -> SegmentsCheck:
-    """Looks at every record's header and every map; blocks of data aren't read.
+    """Checks every record header and every relocation map, without reading data blocks.
 
     Raises:
-        DeviceError: something can't be read.
+        DeviceError: A file cannot be read.
     """
     check = SegmentsCheck()
     segment_ids = list(packed.directory.segment_ids())
@@ -163,7 +162,7 @@ def _check_segment(
         try:
             header = decode_segment_header(file.read_at(0, RECORD_ALIGNMENT_BYTES), path)
         except (CorruptionError, UnknownFormatError) as error:
-            if contents.live:  # a power cut may leave a segment without both
+            if contents.live:  # A power failure may leave a segment without header and records.
                 check.problems.append((f"segment {segment_id.hex()}", str(error)))
         else:
             if (header.device_number, header.segment_id) != (packed.device_number, segment_id):

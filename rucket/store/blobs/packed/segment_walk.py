@@ -1,8 +1,8 @@
-"""Going through a segment, record by record, past any damage. Blocks.
+"""Iterates over the records of a segment, skipping damage. All calls block.
 
-Every multiple of 4 KiB may begin a record. Behind a header whose check fits, the walk goes on where
-its record ends; elsewhere at the next multiple, so that one damaged header hides nothing but its
-own record.
+A record may start at any multiple of 4 KiB. After a header with a valid checksum, the scan
+continues at the end of that record. Otherwise, the scan continues at the next 4 KiB boundary, so a
+damaged header hides only its own record.
 """
 
 from __future__ import annotations
@@ -31,12 +31,12 @@ _GAP_READ_BYTES: Final = 256 * 1024
 
 @dataclass(frozen=True, slots=True)
 class FoundRecord:
-    """A place where a record begins.
+    """A record found by a scan.
 
     Attributes:
-        header: None if it can't be read.
-        damage: why; empty if it can.
-        is_deleted: whether it has a tombstone, read or not.
+        header: The record header, or None if it is unreadable.
+        damage: The reason why the header is unreadable, or an empty string.
+        is_deleted: Whether the record has a tombstone, even if its header is unreadable.
     """
 
     offset_bytes: int
@@ -48,10 +48,10 @@ class FoundRecord:
 def walk_segment(
     file: File, segment_id: bytes, path: str, start: int = SEGMENT_HEADER_SIZE_BYTES
 ) -> Iterator[FoundRecord]:
-    """The records from byte `start` on, which is where one may begin.
+    """Yields the records from offset `start`, which must be aligned to a record boundary.
 
     Raises:
-        DeviceError: it can't be read.
+        DeviceError: The segment cannot be read.
     """
     size_bytes = file.size_bytes()
     offset = start
@@ -70,7 +70,7 @@ def walk_segment(
 def read_record_header(
     file: File, segment_id: bytes, offset_bytes: int, path: str
 ) -> FoundRecord | None:
-    """The record that begins there; None if it doesn't look like one."""
+    """Reads the record header at an offset. Returns None if no record starts there."""
     data = file.read_at(offset_bytes, RECORD_ALIGNMENT_BYTES)
     try:
         header = decode_record_header(data, segment_id, offset_bytes, f"{path}@{offset_bytes}")
@@ -82,7 +82,7 @@ def read_record_header(
 
 
 def _next_candidate(file: File, offset: int, size_bytes: int) -> int:
-    """The next place with the magic of a record, or the end."""
+    """Returns the next aligned offset that has a record's magic number, or the end of the file."""
     while offset < size_bytes:
         data = file.read_at(offset, _GAP_READ_BYTES)
         for start in range(0, len(data), RECORD_ALIGNMENT_BYTES):

@@ -1,14 +1,12 @@
-"""Writing records: one open segment for each process and device, and a spare that follows it.
+"""Writes records to segments. Each process has an open segment and a spare on each device.
 
-::
+`reserve` allocates space in the open segment, or in the next segment, under a lock. The caller then
+writes, syncs and releases the `Reservation`. Writers run concurrently and share syncs.
 
-    reserve ──under a lock: a place in the open segment, or in the next one──> Reservation
-    Reservation: write ── (others write meanwhile) ── sync (grouped) ── release
-
-A segment is preallocated, locked (flock) by the process that writes it, named, and its name synced,
-before anything is written into it. The lock goes when the process gives the segment up or dies: so
-the compactor, in another process, knows. A segment that is full, or whose sync has failed, is given
-up: it is never written again.
+Before a segment receives records, it is locked (flock), preallocated and linked, and its directory
+is synced. The lock is released when the process closes the segment or dies, which signals to the
+compactor that the segment has no writer. A segment is retired when it is full or a sync fails, and
+is never appended to again.
 """
 
 from __future__ import annotations
@@ -38,17 +36,17 @@ if TYPE_CHECKING:
 SEGMENT_SIZE_BYTES_DEFAULT: Final = 64 * 1024 * 1024
 
 _FREE_SHARE: Final = 16
-"""On a device that is nearly full, or small, a segment takes no more than this part of its room."""
+"""A segment uses at most 1/16 of the free space, which matters on small or nearly full devices."""
 
 _logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
 class WriterPorts:
-    """The ports of segments.
+    """The dependencies of a segment writer.
 
     Attributes:
-        is_kept_here: see `draw_token`.
+        is_kept_here: See `draw_token`.
     """
 
     disk: Disk
@@ -58,12 +56,12 @@ class WriterPorts:
 
 
 class OpenSegment:
-    """A segment that this process writes. Its counters belong to the lock of `SegmentWriter`.
+    """A segment that this process writes. The lock of `SegmentWriter` protects the counters.
 
     Attributes:
-        end: where the next record goes.
-        writer_count: reservations that haven't been released.
-        is_given_up: whether no more records come.
+        end: Offset of the next record.
+        writer_count: Number of unreleased reservations.
+        is_given_up: Whether the segment is retired and accepts no more records.
     """
 
     __slots__ = ("end", "file", "group", "is_given_up", "segment_id", "size_bytes", "writer_count")
@@ -78,20 +76,20 @@ class OpenSegment:
         self.is_given_up = False
 
     def has_room(self, size_bytes: int) -> bool:
-        """Whether a record of that size fits in."""
+        """Returns whether the segment can take a record of the given size."""
         return not self.group.has_failed and self.end + size_bytes <= self.size_bytes
 
     def close_if_unused(self) -> None:
-        """Closes the file, and so unlocks it, once no writer uses it."""
+        """Closes and thereby unlocks a retired segment once no writer uses it."""
         if self.is_given_up and not self.writer_count:
             self.file.close()
 
 
 class Reservation:
-    """A place for a record, until `release`. All calls block.
+    """Space reserved for a record, valid until `release`. All calls block.
 
     Attributes:
-        is_released: whether nothing more is written.
+        is_released: Whether the reservation has been released.
     """
 
     __slots__ = ("_segment", "_writer", "is_released", "offset_bytes")
@@ -104,33 +102,33 @@ class Reservation:
 
     @property
     def segment_id(self) -> bytes:
-        """The segment it is in."""
+        """The ID of the segment that contains the reservation."""
         return self._segment.segment_id
 
     def write_at(self, offset: int, buffers: Sequence[Buffer]) -> None:
-        """Writes from byte `offset` of the record on."""
+        """Writes at `offset`, relative to the start of the record."""
         self._segment.file.write_at(self.offset_bytes + offset, buffers)
 
     def sync(self) -> None:
-        """Returns once the written records survive a power cut.
+        """Makes the written records durable.
 
         Raises:
-            DeviceError: it may not.
+            DeviceError: The sync failed, so the records may not be durable.
         """
         self._segment.group.sync()
 
     def release(self) -> None:
-        """Ends the writes. Harmless a second time."""
+        """Releases the reservation. Idempotent."""
         if not self.is_released:
             self.is_released = True
             self._writer.released(self._segment)
 
 
 class SegmentWriter:
-    """Gives out places for records. All calls block.
+    """Allocates space for records. All calls block.
 
     Args:
-        segment_size_bytes: of a new one, where there is room.
+        segment_size_bytes: Size of new segments, if the device has enough free space.
     """
 
     def __init__(
@@ -151,11 +149,11 @@ class SegmentWriter:
         self._is_closed = False
 
     def reserve(self, size_bytes: int) -> Reservation:
-        """A place for a record of `size_bytes`.
+        """Reserves space for a record of `size_bytes`.
 
         Raises:
-            StorageFullError: there is no room for a segment.
-            DeviceError: a segment can't be made.
+            StorageFullError: There is not enough free space for a new segment.
+            DeviceError: A new segment cannot be created.
         """
         with self._lock:
             segment = self._open
@@ -176,13 +174,13 @@ class SegmentWriter:
         return Reservation(self, segment, offset_bytes)
 
     def released(self, segment: OpenSegment) -> None:
-        """A reservation is over."""
+        """Records that a reservation in `segment` has been released."""
         with self._lock:
             segment.writer_count -= 1
             segment.close_if_unused()
 
     def close(self) -> None:
-        """Gives up the open segments."""
+        """Retires the open segment and the spare."""
         with self._lock:
             self._is_closed = True
             self._give_up(self._open)
@@ -208,8 +206,8 @@ class SegmentWriter:
         spare: OpenSegment | None = None
         try:
             spare = self._make(0)
-        except (OperatingError, FileNotFoundError) as error:  # the latter: the device is gone
-            _logger.debug("no spare segment: %s", error)  # the writer that needs one reports it
+        except (OperatingError, FileNotFoundError) as error:  # Not found: the device is gone.
+            _logger.debug("no spare segment: %s", error)  # The next writer will report the error.
         with self._lock:
             self._is_making_spare = False
             if self._is_closed:
@@ -218,8 +216,9 @@ class SegmentWriter:
                 self._spare = spare
 
     def _make(self, size_bytes: int) -> OpenSegment:
-        """A segment with room for a record of `size_bytes`, whose name is durable. Its header
-        becomes so with the first record.
+        """Creates a segment that is large enough for a record of `size_bytes`.
+
+        The directory entry is durable on return. The header is synced with the first record.
         """
         ports = self._ports
         segment_id = draw_token(ports.random, SEGMENT_ID_SIZE_BYTES, ports.is_kept_here)

@@ -1,5 +1,7 @@
-"""Backups of all objects of a store, however many nodes it has: `rucket.store.backups` has their
-format. Every node can make one: it has the rows, and reads blobs that it lacks from others.
+"""Backs up and restores a whole store with any number of nodes.
+
+`rucket.store.backups` defines the format. Any node can create a backup, because it has all index
+rows and can read missing blobs from its peers.
 """
 
 from __future__ import annotations
@@ -73,8 +75,8 @@ class MadeBackup:
     """The result of a backup.
 
     Attributes:
-        problems: why blobs are missing from it, by id.
-        expiry_problem: why older backups couldn't be removed.
+        problems: the reason that each skipped blob is missing, by blob ID.
+        expiry_problem: the reason that older backups could not be deleted.
         damaged: older backups that cannot be restored because rows are missing.
     """
 
@@ -88,11 +90,11 @@ class MadeBackup:
 def open_target(
     settings: BackupSettings, place: str, tasks: Tasks, data_dir: Path | None = None
 ) -> BackupTarget:
-    """The target of backups; not in the data directory.
+    """Opens a backup target, which must be outside the data directory.
 
     Raises:
-        ConfigurationError: it isn't known how it is reached, or no backups belong there.
-        DataDirectoryError: it is on a disk that isn't mounted.
+        ConfigurationError: connection settings are missing, or the location is unsuitable.
+        DataDirectoryError: the target is on a disk that is not mounted.
     """
     problem = settings.problem_with(place)
     if problem:
@@ -125,7 +127,7 @@ def open_target(
 
 
 def store_id_of(sealing_key: bytes) -> str:
-    """The id of a store in its backups; all nodes have the same."""
+    """Returns the ID that identifies a store in its backups. The ID is the same on all nodes."""
     return hashlib.sha256(b"rucket backups of " + sealing_key).hexdigest()[:_ID_LENGTH]
 
 
@@ -139,15 +141,15 @@ async def back_up_cluster(
     skip_damaged: bool,
     trusts_target: bool = True,
 ) -> MadeBackup:
-    """Makes a backup of all present objects, and removes old backups.
+    """Backs up all current objects and deletes expired backups.
 
     Args:
-        tasks: with threads of their own: the target may be slow.
+        tasks: a dedicated thread pool, because the target may be slow.
         skip_damaged: see `make_backup`.
         trusts_target: see `make_backup`.
 
     Raises:
-        OperatingError: none could be made; the old ones stay.
+        OperatingError: the backup failed. Existing backups are kept.
     """
     run = tasks.run_blocking
     if gateway.cluster is not None:
@@ -156,7 +158,7 @@ async def back_up_cluster(
     async with _locked(tasks, target), _garbage_held(settings, gateway):
         with _scratch(settings) as scratch:
             before = await run(complete_backups, target)
-            # Names are in the order of backups, even where a clock was wrong.
+            # Backup names must sort in creation order, even if a clock was wrong.
             newest_ms = max(map(time_of, before), default=0)
             created_ms = max(gateway.clock.wall_ms(), newest_ms + 1)
             checkpoint = await run(_dump, index_path, scratch, bool(before))
@@ -182,10 +184,12 @@ async def back_up_cluster(
 
 
 def _dump(index_path: str, scratch: str, has_backups: bool) -> CheckpointFile:  # noqa: FBT001
-    """Writes all rows into a directory. A cluster that is to be restored is refused: it mustn't
-    drive out the backups that it needs.
+    """Writes all index rows to a checkpoint in `scratch`.
+
+    Refuses if the store is being restored or may need a restore, because new backups would expire
+    the backups that the restore needs.
     """
-    # A connection of its own: this is a thread.
+    # This runs on a worker thread, so it needs its own connection.
     with closing(SqliteIndexReader(index_path)) as index, index.snapshot() as snapshot:
         name = ordered(STREAM)
         if snapshot.scan(Table.STREAMS, name, prefix_end(name), 1):
@@ -212,8 +216,8 @@ async def _locked(tasks: Tasks, target: BackupTarget) -> AsyncIterator[None]:
 
 @asynccontextmanager
 async def _garbage_held(settings: Settings, gateway: Gateway) -> AsyncIterator[None]:
-    """No node removes a blob meanwhile that rows name from now on: this process says that it reads
-    from here, as gateways do.
+    """Prevents all nodes from deleting currently referenced blobs while the context is open. Like a
+    gateway, this process publishes a garbage collection watermark.
     """
     name = f"backup-{gateway.random.token_bytes(8).hex()}"
     lease = LeaseFile(OsDisk(), settings.storage.directory.leases, name)
@@ -223,7 +227,7 @@ async def _garbage_held(settings: Settings, gateway: Gateway) -> AsyncIterator[N
     async def publish_often() -> NoReturn:
         while True:
             await gateway.tasks.sleep(_PUBLISH_INTERVAL_S)
-            with suppress(StorageFullError, DeviceError):  # the earlier problem is still reported
+            with suppress(StorageFullError, DeviceError):  # the published value still holds
                 lease.publish(floor_hlc)
 
     lease.publish(floor_hlc)
@@ -237,7 +241,7 @@ async def _garbage_held(settings: Settings, gateway: Gateway) -> AsyncIterator[N
 
 @contextmanager
 def _scratch(settings: Settings) -> Iterator[str]:
-    """A directory for the rows, empty, for one backup or restore at a time."""
+    """Locks and yields an empty scratch directory for the rows of a backup or restore."""
     directory, disk = posixpath.join(str(settings.storage.data_dir), _SCRATCH), OsDisk()
     disk.make_directory(directory)
     taken = BackupTargetError("another backup or restore is running on this node: wait for its end")
@@ -265,10 +269,10 @@ def _empty(disk: OsDisk, directory: str) -> None:
 
 
 def choose_backup(target: BackupTarget, name: str) -> ClusterBackup:
-    """A backup by its name, or the newest one.
+    """Returns the backup with the given name, or the newest backup if `name` is empty.
 
     Raises:
-        ConfigurationError: there is none.
+        ConfigurationError: no such backup exists.
     """
     names = complete_backups(target)
     if not names:
@@ -285,11 +289,11 @@ async def restore_cluster(
     backup: ClusterBackup,
     progress: Callable[[str, int, int | None], None],
 ) -> RestoreReport:
-    """Brings all that a backup has into the store, which has to be empty.
+    """Restores a backup into an empty store.
 
     Raises:
-        ConfigurationError: it isn't, or lacks a key. Nothing was changed.
-        OperatingError: something can't be read or written now: to be run again.
+        ConfigurationError: the store is not empty or lacks a key. Nothing was changed.
+        OperatingError: a read or write failed. The restore can be run again.
     """
     sealing_key = bytes.fromhex(backup.sealing_key) or gateway.settings.sealing_key
     if store_id_of(sealing_key) != backup.store:
@@ -323,10 +327,10 @@ def _fill(
 
 
 def verify_cluster_backup(place: str, target: BackupTarget, progress: Progress) -> VerifyReport:
-    """Verifies all backups of a target, and reports damage.
+    """Verifies all backups on a target and reports any corruption.
 
     Raises:
-        ConfigurationError: there is none.
+        ConfigurationError: the target has no complete backup.
     """
     report = VerifyReport(place)
     names = complete_backups(target)

@@ -1,17 +1,17 @@
-"""Backups: a directory that holds all of a node at one position of its log.
+"""Single-node backups: a directory that holds a node's complete state at a single log position.
 
 ::
 
-    manifest.json               written last; lists the files of the backup
-    checkpoints/POSITION.ckpt   the rows
-    blobs/                      the blobs that the rows name, a file each, verified while copied
-    devices.json                the node's devices
+    manifest.json               lists the files of the backup and is written last
+    checkpoints/POSITION.ckpt   the index rows
+    blobs/                      a file for each referenced blob, verified during the copy
+    devices.json                the node's device registry
     files/                      rucket.json and keys/
-    LOCK                        locked while a backup is made into it
+    LOCK                        locked while a backup is being written
 
-A blob never changes, so that a second backup into the directory copies only those that are new;
-blobs that are no longer named go when the new manifest is in place. An interrupted backup leaves
-the one that was there before.
+Blobs are immutable, so a later backup to the same directory copies only new blobs. Blobs that are
+no longer referenced are deleted after the new manifest is in place. An interrupted backup leaves
+the previous backup intact.
 """
 
 from __future__ import annotations
@@ -87,9 +87,9 @@ class BackupReport:
     """The result of a backup.
 
     Attributes:
-        copied_count: how many blobs were copied; the others were there.
-        forgotten_count: how many were lost with devices that were taken off the books.
-        problems: blobs that couldn't be read, each with why.
+        copied_count: the number of blobs copied. The rest were already in the backup.
+        forgotten_count: the number of blobs that were lost with forgotten devices.
+        problems: a message for each blob that could not be read.
     """
 
     manifest: BackupManifest
@@ -99,12 +99,12 @@ class BackupReport:
 
 
 def blobs_of_backup(disk: Disk, directory: str) -> FileBlobs:
-    """The blobs in a backup."""
+    """Returns the blob store inside a backup directory."""
     return FileBlobs(disk, posixpath.join(directory, BLOBS), 0, SystemRandom())
 
 
 def named_blobs(disk: Disk, checkpoint_path: str) -> Iterator[BlobId]:
-    """The blobs that the rows of a checkpoint name, in order."""
+    """Yields the IDs of the blobs that a checkpoint references, in order."""
     for rows in read_checkpoint(disk, checkpoint_path):
         for table, key, _, _ in rows:
             if table is Table.BLOB_REFERENCES:
@@ -112,14 +112,14 @@ def named_blobs(disk: Disk, checkpoint_path: str) -> Iterator[BlobId]:
 
 
 def copy_blob(reader: BlobReader, disk: Disk, target: FileBlobs, blob_id: BlobId) -> int:
-    """Copies a blob under its own id, every byte verified as it is read. Durable on return.
+    """Copies a blob under the same ID, verifying every byte. The copy is durable on return.
 
     Returns:
-        Its size.
+        The size of the blob.
 
     Raises:
-        CorruptionError: it isn't what was written, or can't be read.
-        StorageFullError, DeviceError: the copy can't be written.
+        CorruptionError: the source is corrupt or unreadable.
+        StorageFullError, DeviceError: the copy cannot be written.
     """
     path = target.path(blob_id)
     disk.make_directory(posixpath.dirname(path))
@@ -143,14 +143,16 @@ def copy_blob(reader: BlobReader, disk: Disk, target: FileBlobs, blob_id: BlobId
 def back_up(
     data_dir: Path, target: Path, progress: Progress, *, skip_damaged: bool = False
 ) -> BackupReport:
-    """Makes a backup of a node, whether its server runs or not, into a directory that is empty or
-    has an earlier backup of the same node.
+    """Backs up a running or stopped node.
+
+    The target directory must be empty or contain an earlier backup of the same node. If the backup
+    fails, the earlier backup remains intact.
 
     Raises:
-        ConfigurationError: it is no data directory, or the target can't be one of its backups.
-        CorruptionError: rows, or blobs that they name, can't be read (blobs: unless
-            `skip_damaged`). The backup that was there before still is.
-        StorageFullError, DeviceError: the target doesn't let us. Likewise.
+        ConfigurationError: `data_dir` is not a data directory, or the target is unsuitable.
+        CorruptionError: index rows are unreadable, or referenced blobs are unreadable and
+            `skip_damaged` is false.
+        StorageFullError, DeviceError: the target cannot be written.
     """
     disk = OsDisk()
     source = DataDirectory(str(data_dir), disk)
@@ -165,8 +167,8 @@ def back_up(
     taken = ConfigurationError(f"another backup is being made into {directory}")
     with locked_for_backup(directory, taken), GarbageGate(source.garbage_gate).closed():
         created_ms = SystemClock().wall_ms()
-        # Before the rows: a rotation that ends meanwhile takes the old key off its list, but rows
-        # of this backup are under it still.
+        # Read the files before the rows. A key rotation that finishes during the backup unregisters
+        # the old key, which the rows in this backup may still need.
         files = read_node_files(disk, str(data_dir))
         registry = read_devices(disk, str(data_dir))
         devices = open_node_devices(source)
@@ -179,15 +181,16 @@ def back_up(
 
 @dataclass(frozen=True, slots=True)
 class BackupSource:
-    """The parts of a backup.
+    """The inputs of a backup.
 
     Attributes:
-        created_ms: now, milliseconds since the Unix epoch.
-        files: the small files, by their paths below the data directory.
-        devices: the registry of devices, if there is one.
-        index: gives the rows; blobs: the blobs that rows name.
-        is_forgotten: whether a blob that isn't there was lost with a device that was taken off the
-            books: then it is left out, and nothing is wrong.
+        created_ms: the current time in milliseconds since the Unix epoch.
+        files: the small files, keyed by their paths relative to the data directory.
+        devices: the device registry, if the node has one.
+        index: the source of the rows.
+        blobs: the source of the referenced blobs.
+        is_forgotten: whether a missing blob was lost with a forgotten device. Such blobs are
+            skipped without an error.
     """
 
     node_id: str
@@ -202,10 +205,11 @@ class BackupSource:
 def write_backup(
     disk: Disk, directory: str, source: BackupSource, progress: Progress, *, skip_damaged: bool
 ) -> BackupReport:
-    """Makes a backup into a directory that is there; raises as `back_up`.
+    """Writes a backup to an existing directory. Raises the same errors as `back_up`.
 
-    Until the new manifest is in place, no file of the old one is changed, and all files of the new
-    one are durable before, also the ones of an interrupted backup.
+    No file of the old backup changes until the new manifest is in place. Before the manifest is
+    written, all files that it references are durable, including files left by an interrupted
+    backup.
     """
     settled = _settled_blobs(disk, directory)
     with source.index.snapshot() as snapshot:
@@ -240,8 +244,8 @@ def write_backup(
 
 
 def _settled_blobs(disk: Disk, directory: str) -> Iterator[BlobId]:
-    """Blobs that the previous backup names, in order; they are durable. Others may come from an
-    interrupted backup.
+    """Yields the blobs that the previous backup references, in order. These blobs are durable,
+    whereas other blobs may have been left unsynced by an interrupted backup.
     """
     try:
         manifest = read_manifest(disk, directory)
@@ -255,7 +259,7 @@ def _settled_blobs(disk: Disk, directory: str) -> Iterator[BlobId]:
 
 @dataclass(slots=True)
 class _Copying:
-    """Copies the blobs that a checkpoint names, where they aren't there yet."""
+    """Copies the blobs that a checkpoint references and that are not yet in the backup."""
 
     disk: Disk
     source: BackupSource
@@ -281,7 +285,9 @@ class _Copying:
             self.progress("blobs", self.count, None)
 
     def _size_there(self, blob_id: BlobId) -> int | None:
-        """The size of a blob that an earlier backup has copied; it is durable on return."""
+        """Returns the size of a blob that an earlier backup copied, and ensures that it is
+        durable.
+        """
         try:
             reader = self.target.open(blob_id)
         except (FileNotFoundError, CorruptionError):
@@ -357,7 +363,7 @@ def _refuse_other_node(disk: Disk, directory: str, node_id: str) -> None:
 
 
 def _refuse_share(snapshot: Snapshot) -> None:
-    """A node of a large cluster has only some of the blobs that rows name."""
+    """Refuses to back up a node that stores only a subset of its cluster's blobs."""
     nodes = [node for node in cluster_nodes(snapshot) if node.state is not NodeState.GONE]
     if has_only_share(len(nodes), agreed_placement(snapshot).choice):
         raise ConfigurationError(

@@ -1,16 +1,15 @@
-"""The small files of a node in a backup: its identity, keys and devices.
+"""Stores a node's small files in a backup: its identity, keys and device registry.
 
 ::
 
-    devices.json      the registry of the data directory, if it has one. Numbers of devices stay
-                      what they are, so that a later one than the manifest's does no harm
+    devices.json      the device registry, if any. Device numbers never change, so a registry
+                      that is newer than the manifest is harmless.
+    files/NAME        a copy of NAME in the data directory
+    files/NAME-CRC    new content for NAME, while the previous backup still needs the old
+                      content. CRC is the new checksum as eight hexadecimal digits.
 
-    files/NAME        as it is below the data directory
-    files/NAME-CRC    the next content of NAME, where the backup before has it with other
-                      content: CRC is that of the new content, in eight hexadecimal digits
-
-The manifest says the CRC of each. So after any interruption the manifest in place finds its own
-files: the old content stays under its name until the new manifest is there.
+The manifest records the CRC of each file, and the old content keeps its name until the new manifest
+is in place. The current manifest therefore finds its files after any interruption.
 """
 
 from __future__ import annotations
@@ -35,7 +34,7 @@ KEYS: Final = "keys"
 
 
 def read_node_files(disk: Disk, data_dir: str) -> dict[str, bytes]:
-    """The small files that belong to a node, by their paths below the data directory."""
+    """Reads a node's small files, keyed by their paths relative to the data directory."""
     names = [IDENTITY]
     with contextlib.suppress(FileNotFoundError):
         names += [posixpath.join(KEYS, key) for key in disk.list_directory(f"{data_dir}/{KEYS}")]
@@ -43,21 +42,21 @@ def read_node_files(disk: Disk, data_dir: str) -> dict[str, bytes]:
 
 
 def read_devices(disk: Disk, directory: str) -> bytes | None:
-    """The registry of devices in a data directory or a backup; None if there is none."""
+    """Reads the device registry of a data directory or backup. Returns None if it is absent."""
     return _read(disk, posixpath.join(directory, DEVICES))
 
 
 def write_devices(disk: Disk, directory: str, registry: bytes) -> None:
-    """Puts it into a backup. Durable on return."""
+    """Writes the device registry to a backup. The file is durable on return."""
     if read_devices(disk, directory) != registry:
         replace_small_file(disk, posixpath.join(directory, DEVICES), registry)
 
 
 def read_backup_file(disk: Disk, directory: str, name: str, check: int) -> bytes:
-    """A small file of a backup.
+    """Reads a small file from a backup and verifies it against the checksum `check`.
 
     Raises:
-        CorruptionError: it isn't what was written, or is missing.
+        CorruptionError: the file is missing or corrupt.
     """
     path = posixpath.join(directory, FILES, name)
     found = _read(disk, path)
@@ -70,10 +69,10 @@ def read_backup_file(disk: Disk, directory: str, name: str, check: int) -> bytes
 
 
 def write_small_files(disk: Disk, directory: str, files: Mapping[str, bytes]) -> dict[str, int]:
-    """Writes the files of a new manifest beside those of the old one. Durable on return.
+    """Durably writes the files for a new manifest without replacing the files of the old manifest.
 
     Returns:
-        The CRC of each, by its path.
+        The CRC of each file, by path.
     """
     checks = {name: crc32c(data) for name, data in files.items()}
     for name, data in files.items():
@@ -85,7 +84,7 @@ def write_small_files(disk: Disk, directory: str, files: Mapping[str, bytes]) ->
         elif found != data:
             replace_small_file(disk, _coming(path, checks[name]), data)
         else:
-            # Its writer may have been killed before the name was durable.
+            # An earlier backup may have been killed before it synced the directory entry.
             disk.sync_directory(posixpath.dirname(path))
     return checks
 
@@ -99,7 +98,7 @@ def settle_small_files(disk: Disk, directory: str, files: Mapping[str, bytes]) -
 
 
 def list_small_files(disk: Disk, directory: str, names: Iterable[str]) -> list[str]:
-    """All files in the folders of these small files, by their paths below the backup."""
+    """Lists all files in the folders that contain `names`, as paths relative to the backup."""
     folders = sorted({posixpath.dirname(posixpath.join(FILES, name)) for name in names})
     return [
         posixpath.join(folder, entry)

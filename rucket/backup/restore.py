@@ -1,8 +1,8 @@
-"""Restoring a backup, and checking one.
+"""Restores and verifies single-node backups.
 
-A restored node goes on right behind the record that the backup shows: rows come from the backup's
-checkpoint, blobs are copied and verified, the log begins anew. ``rucket.json`` is written last:
-until then no server starts on the directory.
+A restored node continues from the backup's log position. The rows are loaded from the backup's
+checkpoint, the blobs are copied and verified, and a new log is started. ``rucket.json`` is written
+last, so no server can start on a partially restored directory.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ if TYPE_CHECKING:
 
 
 def is_backup(directory: Path) -> bool:
-    """Whether there is a complete backup in a directory."""
+    """Whether a directory contains a complete backup."""
     return (directory / MANIFEST_NAME).is_file()
 
 
@@ -60,18 +60,19 @@ def _manifest_of(disk: Disk, source: Path) -> BackupManifest:
 def restore(
     source: Path, data_dir: Path, progress: Progress, devices: Sequence[str] = ()
 ) -> BackupManifest:
-    """Makes a data directory of a backup.
+    """Creates a data directory from a backup.
 
     Args:
-        devices: the configured ones. One that the node had, at the same path, gets the blobs that
-            it had, and its number; it has to be empty. All other blobs go to the data directory.
+        devices: the configured devices. A device at the same path as in the backed-up node must be
+            empty, and gets its former number and blobs. All other blobs are restored to the data
+            directory.
 
     Raises:
-        ConfigurationError: it is no backup, or the data directory or a device isn't empty. Nothing
-            was changed.
-        DataDirectoryError: one of these belongs on a disk that isn't mounted. Likewise.
-        CorruptionError: the backup isn't what was written. The data directory has no identity.
-        StorageFullError, DeviceError: the disk doesn't let us. Likewise.
+        ConfigurationError: the source is not a backup, or the data directory or a device is not
+            empty. Nothing was changed.
+        DataDirectoryError: a destination is on a disk that is not mounted. Nothing was changed.
+        CorruptionError: the backup is corrupt. The data directory is left without an identity.
+        StorageFullError, DeviceError: a write failed. The directory is left without an identity.
     """
     disk = OsDisk()
     manifest = _manifest_of(disk, source)
@@ -127,7 +128,7 @@ def _restore(
     with closing(SqliteIndex(directory.index, disk)) as index:
         load_checkpoint(index, disk, checkpoint, progress)
         with index.transaction() as transaction:
-            forget_stream(EVENTS, transaction)  # the log that they were to be told from is gone
+            forget_stream(EVENTS, transaction)  # the log records for pending events are gone
         index.sync()
         with index.snapshot() as snapshot:
             write_checkpoint(disk, directory.checkpoints, snapshot)
@@ -151,13 +152,13 @@ def _restore_blob(disk: Disk, stored: FileBlobs, blobs: FileBlobs, blob_id: Blob
 
 
 def verify_backup(source: Path, progress: Progress, disk: Disk | None = None) -> VerifyReport:
-    """Reads all of a backup, and reports damage.
+    """Reads a whole backup and reports any corruption.
 
     Args:
-        disk: on which it is; None: the operating system's.
+        disk: the disk that holds the backup. Defaults to the local file system.
 
     Raises:
-        ConfigurationError: it is no backup.
+        ConfigurationError: the source is not a backup.
     """
     disk = disk or OsDisk()
     report = VerifyReport(str(source))

@@ -1,14 +1,15 @@
-"""The devices of a restore: blobs go to the devices that they were on, as far as the configuration
-still names them, and else to the data directory.
+"""Assigns restored blobs to devices.
 
-A blob's id says the number of the device that it was written to, so a device keeps its number. The
-blobs of one that isn't named any more are in the data directory, where every blob is looked for in
-the end. Its number stays taken, and by another device than it was: a start of the restored node
-with devices of the old one has to be refused, since blobs written to them after the backup would be
-garbage.
+A blob returns to its original device if that device is still configured. Otherwise it goes to the
+data directory, which is the last place searched for any blob. A blob ID contains the number of its
+device, so devices keep their numbers.
 
-A device that is being restored has a file ``restoring``: while that is there, its blobs come from
-an interrupted restore, and may be restored over.
+The number of a device that is no longer configured stays reserved under a new device ID. The
+restored node therefore refuses to start with the old node's devices, on which it would treat blobs
+written after the backup as garbage.
+
+A device has a ``restoring`` file while it is being restored. The file shows that the device's blobs
+come from an interrupted restore and may be overwritten.
 """
 
 from __future__ import annotations
@@ -43,14 +44,14 @@ _RESTORING: Final = "restoring"
 
 
 class RestoredDevices:
-    """The devices of a node that is being restored. All calls block.
+    """The devices of a node that is being restored. All methods block.
 
     Args:
-        registry: of the node that was backed up, if it had one.
+        registry: the device registry of the backed-up node, if it had one.
         configured: the directories of the configured devices.
 
     Raises:
-        CorruptionError, UnknownFormatError: the registry isn't what was written.
+        CorruptionError, UnknownFormatError: the registry cannot be decoded.
     """
 
     def __init__(
@@ -69,17 +70,17 @@ class RestoredDevices:
         self._paths = {0: self._places.default_device}
         for device in known:
             path = posixpath.join(self._places.root, device.path)
-            is_removed = device.use is DeviceUse.REMOVED  # another one may be at its path
+            is_removed = device.use is DeviceUse.REMOVED  # another device may now use its path
             if path in configured and path not in self._paths.values() and not is_removed:
                 self._paths[device.number] = path
         self._blobs: dict[int, FileBlobs] = {}
 
     def check(self) -> None:
-        """Finds out whether they can be restored onto. Writes nothing.
+        """Checks that the devices are valid restore targets, without writing anything.
 
         Raises:
-            ConfigurationError: a device isn't empty.
-            DeviceError: it can't be read.
+            ConfigurationError: a device is not empty.
+            DeviceError: a device cannot be read.
         """
         for path in self._paths.values():
             try:
@@ -94,10 +95,10 @@ class RestoredDevices:
                 )
 
     def prepare(self) -> None:
-        """Makes their directories; `check` has been called.
+        """Creates the device directories. Call `check` first.
 
         Raises:
-            StorageFullError, DeviceError: one can't be written.
+            StorageFullError, DeviceError: a device cannot be written.
         """
         for number, path in self._paths.items():
             self._disk.make_directory(path)
@@ -107,13 +108,13 @@ class RestoredDevices:
             self._blobs[number].prepare()
 
     def blobs_for(self, blob_id: BlobId) -> FileBlobs:
-        """The blobs of the device that a blob belongs to."""
+        """Returns the blob store of the device that a blob should be restored to."""
         birth = birth_of(blob_id)
         number = 0 if birth is None else birth.device_number
         return self._blobs.get(number, self._blobs[0])
 
     def register(self) -> None:
-        """Gives each device its identity, and registers them all. Durable on return."""
+        """Writes each device's identity and the device registry. Both are durable on return."""
         devices = [
             KnownDevice(
                 known.number,

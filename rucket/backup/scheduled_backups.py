@@ -1,4 +1,4 @@
-"""Backups by schedule: the parts that the maintenance process has for them."""
+"""Builds the scheduled backup job for the maintenance process."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class ConfiguredBackups(Backups):
     """The backups at ``backup.target``.
 
     Args:
-        tasks: with threads of their own: the target takes its time.
+        tasks: a dedicated thread pool, because the target may be slow.
     """
 
     def __init__(
@@ -92,7 +92,7 @@ class ConfiguredBackups(Backups):
             ) from error
 
     def _open_target(self) -> BackupTarget:
-        """A directory is checked each time: its disk may no longer be mounted."""
+        """Opens the target. A directory is checked on every call, because it may be unmounted."""
         chosen = self._settings.backup
         if self._target is None or not chosen.target.startswith(S3_SCHEME):
             data_dir = self._settings.storage.data_dir
@@ -101,7 +101,7 @@ class ConfiguredBackups(Backups):
 
 
 def backup_job(settings: Settings, gateway: Gateway) -> Job:
-    """Makes backups by schedule."""
+    """Builds the job that creates scheduled backups."""
     metrics = BackupMetrics(settings.backup.interval_s)
     backups = ConfiguredBackups(settings, gateway, AsyncioTasks(_THREAD_COUNT), metrics)
     return BackupSchedule(backups, gateway.clock, metrics, settings.backup.interval_s).job()

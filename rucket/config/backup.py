@@ -1,4 +1,4 @@
-"""The ``[backup]`` table of the configuration: where backups of the whole store go."""
+"""The ``[backup]`` configuration table, which controls backups of the whole store."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ _PRINTABLE: Final = re.compile(r"[\x21-\x7e]*")
 
 
 def check_place(place: str) -> str:
-    """Returns a directory or a place in another store.
+    """Validates and returns a backup target: an absolute path or an ``s3://`` URL.
 
     Raises:
-        ValueError: it is neither.
+        ValueError: the target has neither form.
     """
     if place.startswith(S3_SCHEME):
         if _S3_PLACE.fullmatch(place) is None or "//" in place.removeprefix(S3_SCHEME):
@@ -40,24 +40,22 @@ def _url(url: str) -> str:
 
 
 class BackupSettings(Section):
-    """``[backup]``; obeyed by the maintenance process of the node that leads, and by ``rucket
-    backup``, ``restore`` and ``verify``, to which it says how another store is reached.
+    """``[backup]``. Used by the leader's maintenance process for scheduled backups, and by ``rucket
+    backup``, ``restore`` and ``verify`` to connect to a remote store.
 
     Attributes:
-        target: place of scheduled backups: a directory that all nodes have mounted, or
-            ``s3://BUCKET/PREFIX``. Empty: no schedule.
-        interval_s: time from one backup to the next.
-        keep: backups that are kept; older ones are removed.
-        max_bytes_per_s: rate of copying at most; 0: no limit.
-        skip_damaged: a backup is made without objects that can't be read. Otherwise one of them
-            prevents it.
-        url: URL of the other store's S3 endpoint.
-        access_key: access key of a user there.
-        secret_key: secret key of that user.
-        region: region that requests are signed for.
-        ca_file: certificate authorities (PEM) for the other store's certificate, in place of the
-            system's.
-        timeout_s: time for connecting to it, and for each answer.
+        target: destination of scheduled backups: a directory that is mounted on all nodes, or
+            ``s3://BUCKET/PREFIX``. Leave empty to disable scheduled backups.
+        interval_s: interval between scheduled backups.
+        keep: number of backups to retain. Older backups are deleted.
+        max_bytes_per_s: maximum copy rate. 0 means no limit.
+        skip_damaged: skip unreadable objects instead of failing the backup.
+        url: URL of the remote store's S3 endpoint.
+        access_key: access key for the remote store.
+        secret_key: secret key for the remote store.
+        region: region used to sign requests to the remote store.
+        ca_file: CA certificates (PEM) that verify the remote store, instead of the system's CAs.
+        timeout_s: timeout for connecting to the remote store and for each response.
     """
 
     target: Annotated[str, AfterValidator(check_place)] = ""
@@ -82,7 +80,7 @@ class BackupSettings(Section):
         return self
 
     def problem_with(self, place: str) -> str:
-        """The setting that is missing for backups to go to a place; empty if none is."""
+        """Returns a message about a missing setting that `place` needs, or an empty string."""
         if not place.startswith(S3_SCHEME):
             return ""
         given = {
@@ -94,9 +92,9 @@ class BackupSettings(Section):
         return f"{missing[0]} is missing: {place} is in another store" if missing else ""
 
     def tls(self) -> ssl.SSLContext | None:
-        """Which certificates are believed; None for http.
+        """Returns the TLS context for the remote store, or None for plain HTTP.
 
         Raises:
-            ConfigurationError: the file can't be used.
+            ConfigurationError: `ca_file` cannot be loaded.
         """
         return tls_for(self.url, self.ca_file, "backup.ca_file")

@@ -1,4 +1,4 @@
-"""The ``[cluster]`` table of the configuration: the nodes of a cluster."""
+"""The ``[cluster]`` configuration table."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ from rucket.model.storage_classes import ARCHIVE_CLASSES, STORAGE_CLASSES
 from rucket.net.metadata_addresses import is_metadata_address
 
 NODE_COUNT_MIN: Final = 3
-"""Fewer bear no loss."""
+"""A smaller cluster cannot tolerate the loss of a node."""
 
 NODE_COUNT_MAX: Final = 100
 
@@ -65,52 +65,52 @@ def _fragments(text: str) -> str:
 
 
 class ClusterSettings(Section):
-    """``[cluster]``; obeyed by the node process and every gateway process.
+    """``[cluster]``. Used by the node process and the gateway processes.
 
     Attributes:
         node_id: name of this node in `peers`.
-        peers: nodes of the cluster, at least 3, this one included, each as ``NAME=HOST:PORT``: that
-            port is for metadata, the one above it for blobs. Nodes that are added later needn't be
-            here. Empty: a single server.
-        bind: host and port to listen on, if other nodes reach this one at another address.
-        secret: cluster secret, at least 32 characters, the same on all nodes (``openssl rand -hex
-            32``). Nodes prove by it that they belong to the cluster. It never changes.
-        peer_keys: keys that nodes need besides `secret`, at least 32 characters each; ``none`` is
-            no key. A node proves its name by the first and accepts all, so that they can be
-            rotated.
-        discover: source of nodes, in place of `peers`: ``dns:_rucket._tcp.store.example.com`` (SRV
-            records), ``dns:rucket.default.svc.cluster.local:9002`` (a headless service of
-            Kubernetes) or ``ec2:TAG=VALUE`` (instances with a tag, see ``cluster.ec2``). The
-            default of `node_id` is then the host's name.
-        expect_nodes: number of nodes that `discover` has to find before the cluster begins.
-        discover_timeout_s: time for that at the first start.
-        dns_server: address and port of the DNS server to ask, in place of the system's.
-        repair_max_bytes_per_s: rate at which this node fetches missing replicas and fragments at
-            most.
+        peers: nodes of the cluster, including this node, each as ``NAME=HOST:PORT``. List at least
+            3. The given port carries metadata, and the next higher port carries blobs. Nodes that
+            are added later need not be listed. Leave empty for a standalone server.
+        bind: host and port to listen on, if different from the address that peers use.
+        secret: shared secret that authenticates the nodes of the cluster. It must have at least 32
+            characters (``openssl rand -hex 32``), be the same on all nodes, and never change.
+        peer_keys: rotatable keys that nodes need in addition to `secret`, with at least 32
+            characters each. A node authenticates with the first key and accepts any listed key. The
+            entry ``none`` stands for no key.
+        discover: discovery source that replaces `peers`: ``dns:_rucket._tcp.store.example.com``
+            (SRV records), ``dns:rucket.default.svc.cluster.local:9002`` (a Kubernetes headless
+            service) or ``ec2:TAG=VALUE`` (tagged instances, see ``cluster.ec2``). With discovery,
+            `node_id` defaults to the host name.
+        expect_nodes: number of nodes that `discover` must find before the cluster bootstraps.
+        discover_timeout_s: time allowed for discovery on the first start.
+        dns_server: address and port of the DNS server for discovery. Default: the system resolver.
+        repair_max_bytes_per_s: maximum rate at which this node fetches missing replicas and
+            fragments.
         out_after_s: time after which an unreachable node is marked out, so that the other nodes
-            rebuild its replicas and fragments. Also the time for which the cluster must be stable
-            before objects are re-encoded in more fragments. The same on all nodes.
-        repair_fill_max: fill level of the other nodes, all devices together, above which no node is
-            taken for out. The same on all nodes.
-        location: failure domains of this node, as ``region=eu,zone=a,rack=7,host=h1`` or a part of
-            it.
-        weight: share of this node in replicas and fragments, relative to others.
-        placement: largest failure domain that replicas and fragments are spread over, and within it
-            over the smaller ones. ``replicated``: hosts. It changes once all nodes have the same
-            value.
-        copies: replicas of each object that isn't in fragments. It changes once all nodes have the
-            same value.
-        level: replicas that are durable before a write is answered; the others follow at once.
-            ``local``: that of the node that was asked. ``replicated``: more than half. ``durable``:
-            all.
-        levels: levels of storage classes that need another one.
-        fragments: data and parity fragments of large objects, from 4 nodes on; as many nodes as
-            parity fragments may be lost. Smaller clusters use fewer. ``off``: replicas. The same on
-            all nodes.
-        fragments_from_bytes: size from which objects and parts are in fragments.
-        local_reads: a GET or HEAD with ``x-rucket-consistency: local`` is answered from this node's
-            metadata, without the other nodes, and so without a quorum, too. Objects and permissions
-            may be outdated.
+            rebuild its replicas and fragments. The cluster must also be stable for this long before
+            objects are re-encoded with more fragments. Use the same value on all nodes.
+        repair_fill_max: a node is not marked out while the combined disk usage of the remaining
+            nodes exceeds this fraction. Use the same value on all nodes.
+        location: failure domains of this node, such as ``region=eu,zone=a,rack=7,host=h1``. Any
+            level may be omitted.
+        weight: relative share of replicas and fragments that this node stores.
+        placement: widest failure domain across which replicas and fragments are spread. They are
+            also spread across the smaller domains within it. ``replicated`` spreads across hosts. A
+            change takes effect once all nodes have the same value.
+        copies: number of replicas of each object that is not erasure-coded. A change takes effect
+            once all nodes have the same value.
+        level: how many replicas must be durable before a write is acknowledged: the receiving
+            node's replica (``local``), a majority (``replicated``) or all (``durable``). The
+            remaining replicas are written immediately afterwards.
+        levels: overrides of `level` for individual storage classes.
+        fragments: erasure coding profile for large objects, as data and parity fragments. It
+            applies to clusters of 4 or more nodes, and small clusters use fewer fragments. Each
+            parity fragment tolerates the loss of a node. ``off`` stores replicas instead. Use the
+            same value on all nodes.
+        fragments_from_bytes: minimum size of objects and parts that are erasure-coded.
+        local_reads: serve a GET or HEAD with ``x-rucket-consistency: local`` from this node's
+            metadata, which works even without a quorum. Objects and permissions may be stale.
     """
 
     node_id: Annotated[str, AfterValidator(_name)] = ""
@@ -177,7 +177,7 @@ class ClusterSettings(Section):
     @model_validator(mode="after")
     def _check_members(self) -> Self:
         if self.discover:
-            return self  # they aren't known yet
+            return self  # the nodes are not known yet
         if not self.peers:
             if (
                 self.node_id
@@ -216,41 +216,41 @@ class ClusterSettings(Section):
 
     @property
     def dns_server_address(self) -> BindAddress | None:
-        """The DNS server that is asked about members; None: the system's."""
+        """The DNS server for discovery, or None for the system resolver."""
         return parse_bind_address(self.dns_server) if self.dns_server else None
 
     @property
     def redundancy(self) -> Redundancy:
-        """How blobs are kept."""
+        """The replication and erasure coding settings for blobs."""
         profile = None if self.fragments == "off" else parse_profile(self.fragments)
         return Redundancy(self.level, self.levels, profile, self.fragments_from_bytes)
 
     @property
     def members(self) -> dict[str, BindAddress]:
-        """Where each member is reached, by name."""
+        """The address of each node, by name."""
         pairs = (peer.partition("=") for peer in self.peers)
         return {name: parse_bind_address(address) for name, _, address in pairs}
 
     @property
     def bind_address(self) -> BindAddress:
-        """Where this member listens for others' metadata."""
+        """The address on which this node listens for metadata traffic."""
         return parse_bind_address(self.bind) if self.bind else self.members[self.node_id]
 
     @property
     def copies_bind_address(self) -> BindAddress:
-        """Where it listens for the bytes of objects."""
+        """The address on which this node listens for blob traffic."""
         return copies_address(self.bind_address)
 
 
 def copies_address(address: BindAddress) -> BindAddress:
-    """Where the bytes of objects are asked for of who is reached there for metadata."""
+    """Returns the blob address that corresponds to a node's metadata address."""
     return BindAddress(address.host, address.port + 1)
 
 
 def check_member(name: str, address: str) -> None:
-    """Returns if `peers` takes this one.
+    """Validates a name and address as an entry of `peers`.
 
     Raises:
-        ValueError: why it doesn't.
+        ValueError: the entry is invalid.
     """
     _member(f"{name}={address}")

@@ -1,4 +1,4 @@
-"""``cluster.discover``: the sources of nodes, read from its text."""
+"""Parses the discovery source in ``cluster.discover``."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 MEMBER_PORT: Final = 9002
-"""The port of nodes for each other, unless configured."""
+"""The default port for traffic between nodes."""
 
 _DNS: Final = re.compile(r"dns:(?P<name>[^:]+)(:(?P<port>[0-9]{1,5}))?")
 _EC2: Final = re.compile(r"ec2:(?P<tag>[^=]{1,128})=(?P<value>.{1,256})")
@@ -18,7 +18,7 @@ _PORT_MAX: Final = 65534
 
 @dataclass(frozen=True, slots=True)
 class DnsSource:
-    """``dns:NAME`` with the ports in the records, or ``dns:NAME:PORT``."""
+    """``dns:NAME``, which takes the ports from SRV records, or ``dns:NAME:PORT``."""
 
     name: str
     port: int | None
@@ -33,10 +33,10 @@ class Ec2Source:
 
 
 def parse_source(text: str) -> DnsSource | Ec2Source:
-    """Reads the setting.
+    """Parses a ``cluster.discover`` value.
 
     Raises:
-        ValueError: it is neither; the message says how it is written.
+        ValueError: the value is invalid. The message shows the accepted forms.
     """
     if match := _EC2.fullmatch(text):
         return Ec2Source(match["tag"], match["value"])

@@ -1,4 +1,4 @@
-"""``[cluster.ec2]``: the API that knows the machines of a cloud, for ``discover = "ec2:…"``."""
+"""The ``[cluster.ec2]`` table: access to the EC2 API for ``discover = "ec2:…"``."""
 
 from __future__ import annotations
 
@@ -26,20 +26,20 @@ _NO_BODY: Final = hashlib.sha256(b"").hexdigest()
 
 
 class Ec2Settings(Section):
-    """``[cluster.ec2]``; obeyed by the supervisor and the maintenance process.
+    """``[cluster.ec2]``. Used by the supervisor and the maintenance process.
 
     Attributes:
-        url: URL of EC2's API, such as ``https://ec2.eu-central-1.amazonaws.com``, or of one like
-            it. A cloud's metadata service is never asked.
-        region: region that requests are signed for.
-        access_key: access key of a user who may do ``ec2:DescribeInstances``, and needs nothing
-            else.
-        secret_key: secret key of that user.
-        secret_key_file: file with the secret key instead.
-        ca_file: certificate authorities (PEM) for the API's certificate, in place of the system's.
-        name_tag: tag with the node's name. Default: the first part of the instance's private host
-            name.
-        port: port of the nodes for metadata; the one above it is for blobs.
+        url: URL of the EC2 API or a compatible API, such as
+            ``https://ec2.eu-central-1.amazonaws.com``. Rucket never contacts a cloud metadata
+            service.
+        region: region used to sign requests.
+        access_key: access key for the API. It needs only the ``ec2:DescribeInstances`` permission.
+        secret_key: secret key for the API.
+        secret_key_file: file that contains the secret key, as an alternative to `secret_key`.
+        ca_file: CA certificates (PEM) that verify the API server, instead of the system's CAs.
+        name_tag: instance tag that contains the node name. Default: the first label of the
+            instance's private host name.
+        port: metadata port of the nodes. The next higher port carries blobs.
     """
 
     url: str = ""
@@ -71,10 +71,10 @@ class Ec2Settings(Section):
         return self
 
     def question(self, tag: str, value: str) -> Ec2Question:
-        """The query for the instances with a tag.
+        """Builds the query for the instances that have a tag.
 
         Raises:
-            ConfigurationError: a file can't be used.
+            ConfigurationError: the CA file or the secret key file cannot be read.
         """
         tls = tls_for(self.url, self.ca_file, "cluster.ec2.ca_file:")
         return Ec2Question(self.url, tag, value, self.name_tag, self.port, self._signer(), tls)

@@ -1,7 +1,7 @@
-"""``[storage.encryption]``: whether new objects are encrypted, and under which master key.
+"""The ``[storage.encryption]`` table: default encryption and the master keys.
 
-Keys come from the configuration (better from the environment), or from a file of their own that
-only its owner and its group can read. They stay in the memory of the server's processes.
+Keys come from the configuration, preferably through the environment, or from a key file that only
+its owner and group can read. The server keeps the keys in memory only.
 """
 
 from __future__ import annotations
@@ -28,26 +28,28 @@ if TYPE_CHECKING:
 KEY_FILE_SIZE_BYTES_MAX: Final = 64 * 1024
 _MASTER_KEY: Final = re.compile(r"[0-9a-fA-F]{64}")
 _KMS_KEY_NAME: Final = re.compile(r"[A-Za-z0-9_/-]{1,256}")
-# Its group may read it: Kubernetes mounts secrets so for a user of the pod's own (fsGroup).
+# Group read access is allowed, because Kubernetes mounts secrets that way with fsGroup.
 _OTHERS: Final = stat.S_IWGRP | stat.S_IXGRP | stat.S_IRWXO
 
 
 class EncryptionSettings(Section):
-    """``[storage.encryption]``; obeyed by every gateway process, and by maintenance, which brings
-    data keys from previous master keys under the active one. The supervisor reads the file.
+    """``[storage.encryption]``. Used by the gateway processes, and by the maintenance process to
+    rewrap data keys under the active master key. The supervisor reads the key file.
 
     Attributes:
-        enabled: every new object is encrypted. Otherwise only on request
-            (``x-amz-server-side-encryption: AES256``), if there is a master key.
-        master_key: master key, 64 hexadecimal digits, which encrypts the keys of new objects.
-        previous_keys: earlier master keys, for objects that a key rotation hasn't reached yet.
-        key_file: file with the master keys instead, one on each line, the active one first; only
-            its owner and group may read it.
-        kms_keys: KMS keys that clients can name (``aws:kms``), each a name, a colon and 64
-            hexadecimal digits; the first is the default. They are never rotated: keep them.
-        vault: an outside service for such keys; those in `kms_keys` stay there beside them.
-        customer_keys_without_tls: clients may send keys of their own (SSE-C) over plain HTTP, where
-            others can read them; for tests, or behind a proxy that ends TLS.
+        enabled: encrypt every new object. Otherwise, an object is encrypted only on request
+            (``x-amz-server-side-encryption: AES256``), which requires a master key.
+        master_key: master key that encrypts the data keys of new objects, as 64 hexadecimal digits.
+        previous_keys: earlier master keys, for objects that key rotation has not reached yet.
+        key_file: file with the master keys, as an alternative to `master_key` and `previous_keys`.
+            It has a key per line, with the active key first. Only its owner and group may have read
+            access.
+        kms_keys: KMS keys that clients can select (``aws:kms``), each as a name, a colon and 64
+            hexadecimal digits. The first key is the default. These keys are never rotated, so do
+            not remove them.
+        vault: an external KMS. The keys in `kms_keys` remain available alongside it.
+        customer_keys_without_tls: accept customer-provided keys (SSE-C) over plain HTTP, which
+            exposes them on the network. Use this only for tests or behind a TLS-terminating proxy.
     """
 
     enabled: bool = False
@@ -103,10 +105,10 @@ class EncryptionSettings(Section):
         return self
 
     def with_key_file(self) -> EncryptionSettings:
-        """The same with the keys that the file holds in its place.
+        """Returns a copy of the settings with the keys loaded from `key_file`.
 
         Raises:
-            ConfigurationError: it can't be read, others can read it too, or it holds no keys.
+            ConfigurationError: the file is unreadable, has unsafe permissions, or contains no keys.
         """
         if self.key_file is None:
             return self
@@ -120,7 +122,7 @@ class EncryptionSettings(Section):
         return self.model_copy(update=changes)
 
     def key_service(self, random: Random) -> KeyService | None:
-        """The service that seals keys for SSE-KMS; None if there is none."""
+        """Returns the KMS for SSE-KMS, or None if none is configured."""
         named = (key.get_secret_value().rpartition(":") for key in self.kms_keys)
         keys = {name: bytes.fromhex(digits) for name, _, digits in named}
         vault = self.vault.key_service()
@@ -129,7 +131,9 @@ class EncryptionSettings(Section):
         return NamedKeys(keys, random) if keys else None
 
     def key_ring(self) -> KeyRing | None:
-        """The keys; None if there are none. The file has been read."""
+        """Returns the master keys, or None if there are none. The key file must already be
+        loaded.
+        """
         assert self.key_file is None, "the supervisor reads it before it starts anybody"
         if self.master_key is None:
             return None

@@ -1,4 +1,4 @@
-"""The common part of settings that say how another server is reached."""
+"""Validation shared by the settings that describe a remote server."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ _SECRET_SIZE_BYTES_MAX: Final = 16 * 1024
 
 
 def read_url(url: str, advice: str) -> SplitResult:
-    """The parts of an http or https URL.
+    """Parses an http or https URL.
 
     Raises:
-        ValueError: it is none; says `advice`, unless it can't even be taken apart.
+        ValueError: the URL is invalid. The message is `advice`, unless the URL cannot be split.
     """
     try:
         parts = urlsplit(url)
@@ -32,7 +32,7 @@ def read_url(url: str, advice: str) -> SplitResult:
 
 
 def read_server_url(url: str, advice: str) -> SplitResult:
-    """As `read_url`, of a URL without user name, query and fragment."""
+    """Like `read_url`, but also rejects a user name, query or fragment."""
     parts = read_url(url, advice)
     if parts.username is not None or parts.query or parts.fragment:
         raise ValueError(advice)
@@ -40,14 +40,14 @@ def read_server_url(url: str, advice: str) -> SplitResult:
 
 
 def tls_for(url: str, ca_file: Path | None, setting: str) -> ssl.SSLContext | None:
-    """Which certificates are believed of the server at a URL; None for http.
+    """Returns the TLS context for verifying the server at `url`, or None for plain HTTP.
 
     Args:
-        ca_file: certificate authorities (PEM) in place of the system's.
-        setting: that names the file, for messages.
+        ca_file: CA certificates (PEM) to use instead of the system's CAs.
+        setting: the name of the setting for `ca_file`, used in error messages.
 
     Raises:
-        ConfigurationError: the file can't be used.
+        ConfigurationError: the CA file cannot be loaded.
     """
     if not url.startswith("https"):
         return None
@@ -58,10 +58,10 @@ def tls_for(url: str, ca_file: Path | None, setting: str) -> ssl.SSLContext | No
 
 
 def read_secret_file(file: Path, setting: str, what: str) -> str:
-    """The secret that is in a file alone; `what` it is, for messages.
+    """Reads a file that contains only a secret. `what` names the secret in error messages.
 
     Raises:
-        ConfigurationError: the file can't be read, or has none.
+        ConfigurationError: the file is unreadable or does not contain a valid secret.
     """
     try:
         secret = read_text(file, size_bytes_max=_SECRET_SIZE_BYTES_MAX).strip()

@@ -1,4 +1,4 @@
-"""The ``[events]`` table of the configuration."""
+"""The ``[events]`` configuration table."""
 
 from __future__ import annotations
 
@@ -21,17 +21,17 @@ def _url(secret: SecretStr) -> SecretStr:
 
 
 class EventSettings(Section):
-    """``[events]``; obeyed by the maintenance process, backlog_bytes_max by the node process.
+    """``[events]``. Used by the maintenance process. The node process uses `backlog_bytes_max`.
 
     Attributes:
-        sink: receiver of events on buckets and objects: none, or a webhook.
-        url: URL of the webhook. It may hold a token, so it is kept secret.
-        secret: key that messages are signed with.
-        timeout_s: time for an answer.
-        records_per_message_max: events in one message at most.
-        poll_interval_ms: pause between two looks for new events.
-        backlog_bytes_max: backlog of the log that is kept while the webhook can't be reached. One
-            that is further behind misses events.
+        sink: destination of bucket and object events.
+        url: URL of the webhook. It is treated as a secret because it may contain a token.
+        secret: key used to sign webhook messages.
+        timeout_s: timeout for the webhook's response.
+        records_per_message_max: maximum number of events per message.
+        poll_interval_ms: interval between checks for new events.
+        backlog_bytes_max: maximum amount of log that is retained while the webhook is unreachable.
+            A webhook that falls further behind misses events.
     """
 
     sink: Literal["none", "webhook"] = "none"

@@ -1,4 +1,4 @@
-"""The ``[geo]`` table of the configuration: replicating regions."""
+"""The ``[geo]`` configuration table, which controls multi-region replication."""
 
 from __future__ import annotations
 
@@ -27,21 +27,21 @@ def _region(text: str) -> str:
 
 
 class GeoSettings(Section):
-    """``[geo]``; obeyed by the gateway processes, which hear other regions, and by the maintenance
-    process, which tells them.
+    """``[geo]``. Used by the gateway processes, which receive changes from other regions, and by
+    the maintenance process, which sends changes.
 
     Attributes:
-        regions: all regions, this one included, each as ``NAME=HOST:PORT``, with the
-            `server.region` of each and a port for replication alone. A cluster is there once for
-            each node. Empty: no replication between regions.
-        bind: host and port to listen on, if other regions reach this node at another address.
-            Needed in a cluster.
-        secret: secret of the regions, at least 32 characters, the same everywhere (``openssl rand
-            -hex 32``). Regions prove their names by it.
-        peer_keys: keys that regions need besides `secret`, as ``cluster.peer_keys``.
-        max_bytes_per_s: rate to each other region at most.
-        conflict_days: time for which the loser of a conflict is kept, where the bucket has no
-            versions.
+        regions: all regions, including this region, each as ``NAME=HOST:PORT``. NAME is the
+            region's `server.region`, and PORT is dedicated to replication. For a cluster, add an
+            entry for each node. Leave empty to disable multi-region replication.
+        bind: host and port to listen on, if different from the address that other regions use.
+            Required in a cluster.
+        secret: shared secret that authenticates the regions. It must have at least 32 characters
+            (``openssl rand -hex 32``) and be the same in all regions.
+        peer_keys: rotatable keys that regions need in addition to `secret`. See
+            ``cluster.peer_keys``.
+        max_bytes_per_s: maximum transfer rate to each other region.
+        conflict_days: retention time for the losing version of a conflict in an unversioned bucket.
     """
 
     regions: tuple[Annotated[str, AfterValidator(_region)], ...] = ()
@@ -67,12 +67,12 @@ class GeoSettings(Section):
 
     @property
     def is_on(self) -> bool:
-        """Whether there are other regions."""
+        """Whether multi-region replication is configured."""
         return bool(self.regions)
 
     @property
     def addresses(self) -> dict[str, list[BindAddress]]:
-        """Where each region is reached, by name."""
+        """The addresses of each region, by name."""
         found: dict[str, list[BindAddress]] = {}
         for region in self.regions:
             name, _, address = region.partition("=")
@@ -80,11 +80,11 @@ class GeoSettings(Section):
         return found
 
     def bind_address(self, own_region: str) -> BindAddress:
-        """Where this node listens for other regions."""
+        """Returns the address on which this node listens for other regions."""
         return parse_bind_address(self.bind) if self.bind else self.addresses[own_region][0]
 
     def problem(self, own_region: str) -> str:
-        """The fault of these settings on a server of a region; empty if there is none."""
+        """Returns why the settings are invalid for a server in `own_region`, or an empty string."""
         if not self.is_on:
             return ""
         own = self.addresses.get(own_region)

@@ -1,4 +1,4 @@
-"""The ``[replication]`` table of the configuration: other servers that replicas go to."""
+"""The ``[replication]`` configuration table, which lists remote targets for bucket replication."""
 
 from __future__ import annotations
 
@@ -31,10 +31,10 @@ def _name(name: str) -> str:
 
 
 def check_url(url: str) -> str:
-    """Returns the URL of an S3 endpoint.
+    """Validates and returns the URL of an S3 endpoint.
 
     Raises:
-        ValueError: it is none.
+        ValueError: the URL is not a valid endpoint.
     """
     parts = read_server_url(url, _URL_ADVICE)
     if parts.path not in {"", "/"}:
@@ -57,19 +57,19 @@ def _secret(secret: SecretStr) -> SecretStr:
 
 
 class ReplicationTargetSettings(Section):
-    """``[[replication.targets]]``; names are known to every gateway process, the rest is obeyed by
-    the maintenance process.
+    """``[[replication.targets]]``. Used by the maintenance process. The gateway processes use the
+    target names to validate rules.
 
     Attributes:
-        name: name in replication rules, as in ``arn:aws:s3:NAME::BUCKET``: 1 to 32 of ``a-z 0-9 -``
-        url: URL of the S3 endpoint.
-        access_key: access key of the user there who writes the replicas.
-        secret_key: secret key of that user.
-        region: region that requests are signed for.
-        users: names of users whose buckets may be replicated there, or ``*`` for all; the root
-            user's may always.
-        ca_file: certificate authorities (PEM) for the target's certificate, in place of the
-            system's.
+        name: name of the target in replication rules, as in ``arn:aws:s3:NAME::BUCKET``. Use 1 to
+            32 characters from ``a-z 0-9 -``
+        url: URL of the target's S3 endpoint.
+        access_key: access key used to write replicas to the target.
+        secret_key: secret key used to write replicas to the target.
+        region: region used to sign requests to the target.
+        users: users whose buckets may replicate to this target, or ``*`` for all users. The root
+            user is always allowed.
+        ca_file: CA certificates (PEM) that verify the target, instead of the system's CAs.
     """
 
     name: Annotated[str, AfterValidator(_name)]
@@ -81,23 +81,23 @@ class ReplicationTargetSettings(Section):
     ca_file: Path | None = None
 
     def tls(self) -> ssl.SSLContext | None:
-        """Which certificates are believed; None for http.
+        """Returns the TLS context for the target, or None for plain HTTP.
 
         Raises:
-            ConfigurationError: the file can't be used.
+            ConfigurationError: `ca_file` cannot be loaded.
         """
         setting = f"replication.targets: {self.name}: ca_file"
         return tls_for(self.url, self.ca_file, setting)
 
 
 class ReplicationSettings(Section):
-    """``[replication]``; obeyed by the maintenance process.
+    """``[replication]``. Used by the maintenance process.
 
     Attributes:
-        targets: other servers that buckets may be replicated to.
-        max_bytes_per_s: rate to all targets together at most; 0: no limit.
-        objects_at_once: objects sent to one target at a time.
-        timeout_s: time for connecting to a target, and for each answer.
+        targets: remote servers that buckets may replicate to.
+        max_bytes_per_s: maximum combined transfer rate to all targets. 0 means no limit.
+        objects_at_once: number of objects sent to each target concurrently.
+        timeout_s: timeout for connecting to a target and for each response.
     """
 
     targets: tuple[ReplicationTargetSettings, ...] = ()
@@ -114,5 +114,5 @@ class ReplicationSettings(Section):
         return self
 
     def users_by_target(self) -> dict[str, frozenset[str]]:
-        """Whose buckets may be replicated to each target."""
+        """Returns the users whose buckets may replicate to each target."""
         return {target.name: frozenset(target.users) for target in self.targets}

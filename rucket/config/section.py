@@ -1,4 +1,4 @@
-"""The common base of the tables of the configuration."""
+"""The base class and shared field types of the configuration tables."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ _PEER_KEY_COUNT_MAX: Final = 4
 
 
 class Section(BaseModel):
-    """A table of the configuration file: unknown keys are refused, values don't change. Sizes and
-    durations may have units.
+    """An immutable configuration table that rejects unknown keys. Sizes and durations may have
+    units.
     """
 
     model_config = ConfigDict(
@@ -42,7 +42,7 @@ def _check_length(secret: SecretStr) -> SecretStr:
 
 
 SharedSecret = Annotated[SecretStr, AfterValidator(_check_length)]
-"""Servers know each other by it."""
+"""A secret that servers use to authenticate each other."""
 
 
 def _check_peer_keys(keys: tuple[SecretStr, ...]) -> tuple[SecretStr, ...]:
@@ -60,7 +60,7 @@ def _check_peer_keys(keys: tuple[SecretStr, ...]) -> tuple[SecretStr, ...]:
 
 
 PeerKeys = Annotated[tuple[SecretStr, ...], AfterValidator(_check_peer_keys)]
-"""The part of servers' proof to each other that can be replaced while they run."""
+"""The keys for peer authentication that can be rotated without downtime."""
 
 NO_PEER_KEYS: Final = (SecretStr(NO_PEER_KEY),)
 
@@ -70,4 +70,4 @@ def _read_address(text: str) -> str:
 
 
 OptionalAddress = Annotated[str, AfterValidator(_read_address)]
-"""Host and port; empty where it isn't set."""
+"""A host and port, or an empty string if unset."""

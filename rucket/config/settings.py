@@ -1,8 +1,8 @@
-"""The settings of a server, with their limits and defaults.
+"""The server's settings, with their limits and defaults.
 
-Where they come from is `rucket.config.sources`. A setting that stands here is obeyed by
-somebody; the docstring of its section says by whom. Nothing here reads a clock, a file or the
-environment. Secrets are ``SecretStr``: they print as stars.
+`rucket.config.sources` loads the values. Every setting has an effect, and the docstring of each
+section names the processes that use it. This module reads no clock, file or environment variable.
+Secrets have the type ``SecretStr``, which prints as asterisks.
 """
 
 from __future__ import annotations
@@ -43,8 +43,9 @@ SECRET_LENGTH_MIN: Final = 8
 SECRET_LENGTH_MAX: Final = 128
 
 GATEWAY_DRAIN_SHARE: Final = 0.6
-"""How much of `server.shutdown_timeout_s` requests in flight may take. The rest is left to those
-who end after them: the gateways themselves, maintenance, the node."""
+"""The fraction of `server.shutdown_timeout_s` that is available to requests in flight. The rest is
+reserved for stopping the gateways, the maintenance process and the node.
+"""
 
 _DOMAIN_LABEL = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
@@ -57,7 +58,7 @@ _EMAIL = re.compile(r"[^@\s]+@[^@\s]+")
 
 
 def canonical_id_of(user_name: str) -> str:
-    """The canonical id of a user for whom none was chosen: the same at every start."""
+    """Returns the default canonical ID for a user, which is the same on every start."""
     return hashlib.sha256(f"rucket:{user_name}".encode()).hexdigest()
 
 
@@ -93,7 +94,7 @@ def _public_url(text: str) -> str:
             f"{text!r} is not the address of a server: write it as https://s3.example.com, without "
             "a path"
         )
-    return parts.geturl().removesuffix(f":{port}")  # as clients have it in their Host header
+    return parts.geturl().removesuffix(f":{port}")  # match the Host header that clients send
 
 
 def _user_name(text: str) -> str:
@@ -104,7 +105,7 @@ def _user_name(text: str) -> str:
 
 def _access_key_id(text: str) -> str:
     if _ACCESS_KEY_ID.fullmatch(text) is None:
-        # Not repeated: people mix up access key and secret.
+        # Do not echo the value, because users sometimes swap the access key and the secret.
         raise ValueError("this is not an access key; use 3 to 128 of A-Z a-z 0-9 _ . -")
     return text
 
@@ -151,58 +152,55 @@ _PORT_MAX = 65535
 class ServerSettings(Section):
     """``[server]``.
 
-    Obeyed by the supervisor: bind (probed), workers, shutdown_timeout_s. By every gateway process:
-    bind, tls_cert, tls_key, proxy_networks, max_connections, max_header_size_bytes,
-    header_timeout_s, body_idle_timeout_s (its HTTP server); region, domains, custom_domains,
-    website_domains, custom_website_domains, public_url, admin_networks, body_idle_timeout_s,
-    body_bytes_per_s_min, requests_in_flight_max, max_body_size_bytes, aws_bucket_defaults (its
-    `ServiceSettings`); body_memory_bytes_max (its `UploadMemory`).
+    The supervisor uses `workers` and `shutdown_timeout_s`, and probes `bind`. Each gateway process
+    uses the remaining settings for its HTTP server, its `ServiceSettings` and its `UploadMemory`.
 
     Attributes:
-        bind: host and port of S3 and the admin API. Other addresses than loopback need an
-            `auth.secret_key` of your own.
-        workers: gateway processes. Default: one for each usable core.
-        region: the region's name, which clients sign for.
-        domains: domains for virtual-hosted requests: with ``s3.example.com``, the host
-            ``photos.s3.example.com`` is the bucket photos.
-        custom_domains: hosts that are bucket names themselves: with ``media.example.org``, that
-            host is the bucket media.example.org. Path-style requests don't work there.
-        website_domains: domains for websites of buckets: with ``s3-website.example.com``, the host
-            ``photos.s3-website.example.com`` shows the website of the bucket photos.
-        custom_website_domains: hosts that are bucket names themselves, and show the website of that
-            bucket, such as ``www.example.org``.
-        public_url: URL of the server behind a proxy that ends TLS, such as
-            ``https://s3.example.com``, for addresses in answers. Not needed if the proxy sends
-            ``X-Forwarded-Proto``.
-        admin_networks: networks from which the admin API may be used, such as ``10.0.0.0/8``; other
-            clients get 403. Empty: all. A proxy counts with its own address, unless it is in
-            `proxy_networks`.
-        proxy_networks: networks whose connections may begin with a header of the PROXY protocol
-            (version 1 or 2). The client that it names counts for `admin_networks`,
-            ``aws:SourceIp`` and logs. Every proxy that relays TCP from there has to send it, or its
-            clients can name any address. Empty: none.
-        shutdown_timeout_s: duration of a shutdown at most; then open requests are cut off.
-        max_connections: open connections per worker, TLS handshakes included; further ones are
-            answered 503 SlowDown and closed.
-        max_header_size_bytes: size of a request's head at most; else 431.
-        header_timeout_s: time for a PROXY header, for a TLS handshake, for a request's head, and
-            between requests; then the connection is closed.
-        body_idle_timeout_s: time that a client may send nothing of its body (then 400
-            RequestTimeout), or take nothing of its answer (then the connection is closed).
-        body_bytes_per_s_min: rate at which a client has to send its body, on average after the
-            first `body_idle_timeout_s`; else 400 RequestTimeout.
-        requests_in_flight_max: requests at a time per worker; more are answered 503 SlowDown, with
-            ``Retry-After``.
-        max_body_size_bytes: size of a request's body at most; else 400 EntityTooLarge.
-        body_memory_bytes_max: memory per worker for large uploads, beside a few hundred KiB for
-            each request. When it is used up, they are taken in smaller pieces, and XML documents of
-            more than 128 KiB get 503 SlowDown.
-        aws_bucket_defaults: new buckets are as AWS makes them today: without ACLs
-            (``BucketOwnerEnforced``), and with a public access block. Otherwise they take ACLs and
-            have no such block. They are private either way.
-        tls_cert: certificate and chain, in PEM; turns TLS on. Certificate and key are read again
-            when they change.
-        tls_key: private key of the certificate, in PEM, not encrypted.
+        bind: host and port for the S3 and admin APIs. To use an address other than loopback, you
+            must set your own `auth.secret_key`.
+        workers: number of gateway processes. Default: the number of usable cores.
+        region: name of the region, which clients use to sign requests.
+        domains: domains for virtual-hosted requests. With ``s3.example.com``, the host
+            ``photos.s3.example.com`` addresses the bucket photos.
+        custom_domains: host names that are also bucket names. With ``media.example.org``, that host
+            addresses the bucket media.example.org. Path-style requests do not work on these hosts.
+        website_domains: domains for bucket websites. With ``s3-website.example.com``, the host
+            ``photos.s3-website.example.com`` serves the website of the bucket photos.
+        custom_website_domains: host names that serve the website of the bucket with the same name,
+            such as ``www.example.org``.
+        public_url: public URL of a server behind a TLS-terminating proxy, such as
+            ``https://s3.example.com``. It is used for URLs in responses. Not needed if the proxy
+            sends ``X-Forwarded-Proto``.
+        admin_networks: networks that may use the admin API, such as ``10.0.0.0/8``. Other clients
+            get 403. Leave empty to allow all networks. Requests through a proxy are checked against
+            the proxy's address, unless the proxy is in `proxy_networks`.
+        proxy_networks: networks whose connections may start with a PROXY protocol header (version 1
+            or 2). The client address in the header is used for `admin_networks`, ``aws:SourceIp``
+            and logs. Every TCP proxy in these networks must send the header, or its clients could
+            claim any address. Leave empty to disable the PROXY protocol.
+        shutdown_timeout_s: maximum duration of a shutdown. Unfinished requests are then aborted.
+        max_connections: maximum open connections per worker, including TLS handshakes. Additional
+            connections get 503 SlowDown and are closed.
+        max_header_size_bytes: maximum size of the request line and headers. Larger requests get
+            431.
+        header_timeout_s: timeout for a PROXY header, a TLS handshake, the request headers, and the
+            idle time between requests. The connection is closed when it expires.
+        body_idle_timeout_s: maximum time that a client may stall. A stalled upload gets 400
+            RequestTimeout, and a stalled download is disconnected.
+        body_bytes_per_s_min: minimum average upload rate after the first `body_idle_timeout_s`.
+            Slower uploads get 400 RequestTimeout.
+        requests_in_flight_max: maximum concurrent requests per worker. Additional requests get 503
+            SlowDown with ``Retry-After``.
+        max_body_size_bytes: maximum size of a request body. Larger bodies get 400 EntityTooLarge.
+        body_memory_bytes_max: memory per worker for large uploads, in addition to a few hundred KiB
+            per request. When it is exhausted, uploads are read in smaller pieces, and XML documents
+            larger than 128 KiB get 503 SlowDown.
+        aws_bucket_defaults: create buckets with the current AWS defaults: ACLs disabled
+            (``BucketOwnerEnforced``) and public access blocked. Otherwise, new buckets accept ACLs
+            and have no public access block. New buckets are private in both cases.
+        tls_cert: certificate chain in PEM format. Setting it enables TLS. The certificate and key
+            are reloaded when their files change.
+        tls_key: unencrypted private key for the certificate, in PEM format.
     """
 
     bind: str = "127.0.0.1:9000"
@@ -254,12 +252,12 @@ class ServerSettings(Section):
 
     @property
     def bind_address(self) -> BindAddress:
-        """`bind`, read."""
+        """The parsed value of `bind`."""
         return parse_bind_address(self.bind)
 
     @property
     def gateway_drain_timeout_s(self) -> float:
-        """How long the requests in flight may take when the server shuts down."""
+        """The time allowed for requests in flight during shutdown."""
         return self.shutdown_timeout_s * GATEWAY_DRAIN_SHARE
 
     @property
@@ -270,15 +268,17 @@ class ServerSettings(Section):
 
 
 class UserSettings(Section):
-    """``[[auth.users]]``; obeyed by every gateway process.
+    """``[[auth.users]]``. Used by the gateway processes.
 
     Attributes:
-        name: user name: 1 to 64 of ``A-Z a-z 0-9 _ + = , . @ -``
-        access_key: access key: 3 to 128 of ``A-Z a-z 0-9 _ . -``
-        secret_key: secret key: 8 to 128 printable ASCII characters, no blank first or last.
-        canonical_id: canonical id in ACLs, 64 hexadecimal digits. Default: made from the name.
-        display_name: display name in S3's answers. Default: the name.
-        email: e-mail address, unique among users.
+        name: user name, with 1 to 64 characters from ``A-Z a-z 0-9 _ + = , . @ -``
+        access_key: access key, with 3 to 128 characters from ``A-Z a-z 0-9 _ . -``
+        secret_key: secret key, with 8 to 128 printable ASCII characters and no leading or trailing
+            space.
+        canonical_id: canonical ID for ACLs, as 64 hexadecimal digits. Default: derived from the
+            name.
+        display_name: display name in S3 responses. Default: the user name.
+        email: email address, which must be unique among users.
     """
 
     name: Annotated[str, AfterValidator(_user_name)]
@@ -289,7 +289,7 @@ class UserSettings(Section):
     email: Annotated[str, AfterValidator(_email)] = ""
 
     def to_user(self) -> ConfiguredUser:
-        """The user that this describes."""
+        """Converts these settings to a `ConfiguredUser`."""
         return ConfiguredUser(
             name=self.name,
             canonical_id=self.canonical_id or canonical_id_of(self.name),
@@ -301,14 +301,14 @@ class UserSettings(Section):
 
 
 class AuthSettings(Section):
-    """``[auth]``; obeyed by every gateway process.
+    """``[auth]``. Used by the gateway processes.
 
     Attributes:
-        access_key: access key of the root user, the only one who may use the admin API.
+        access_key: access key of the root user. Only the root user can use the admin API.
         secret_key: secret key of the root user.
-        users: further users.
-        sealing_key: key that encrypts stored secrets, 64 hexadecimal digits. Default: a key file in
-            the data directory.
+        users: additional users.
+        sealing_key: key that encrypts stored secrets, as 64 hexadecimal digits. Default: a key file
+            in the data directory.
     """
 
     access_key: Annotated[str, AfterValidator(_access_key_id)] = DEFAULT_ACCESS_KEY_ID
@@ -335,18 +335,18 @@ class AuthSettings(Section):
 
     @property
     def sealing_key_bytes(self) -> bytes | None:
-        """`sealing_key`, read."""
+        """The decoded value of `sealing_key`."""
         return (
             None if self.sealing_key is None else bytes.fromhex(self.sealing_key.get_secret_value())
         )
 
     @property
     def has_default_credentials(self) -> bool:
-        """Whether the root secret is the one that everybody knows."""
+        """Whether the root secret key is the publicly known default."""
         return self.secret_key.get_secret_value() == DEFAULT_SECRET_ACCESS_KEY
 
     def configured_users(self) -> tuple[ConfiguredUser, ...]:
-        """The users of the configuration, root first."""
+        """Returns the configured users, starting with the root user."""
         root = ConfiguredUser(
             name=ROOT_USER_NAME,
             canonical_id=canonical_id_of(ROOT_USER_NAME),
@@ -360,12 +360,12 @@ class AuthSettings(Section):
 
 
 class MetricsSettings(Section):
-    """``[metrics]``; obeyed by the maintenance process, and probed by the supervisor.
+    """``[metrics]``. Used by the maintenance process. The supervisor probes the address.
 
     Attributes:
-        enabled: ``/metrics`` is served, for Prometheus.
-        bind: host to serve it on.
-        port: port to serve it on. Default: the one above S3's.
+        enabled: serve Prometheus metrics at ``/metrics``.
+        bind: host address for the metrics endpoint.
+        port: port for the metrics endpoint. Default: the S3 port plus 1.
     """
 
     enabled: bool = True
@@ -374,12 +374,12 @@ class MetricsSettings(Section):
 
 
 class LoggingSettings(Section):
-    """``[logging]``; level and format are obeyed by every process, log_requests by gateways.
+    """``[logging]``. Used by every process. Only the gateways use `log_requests`.
 
     Attributes:
         level: lowest level that is logged.
-        format: ``pretty`` for people, ``json`` for programs: an object on each line.
-        log_requests: each request is logged, on a line of its own.
+        format: ``pretty`` for human-readable lines, or ``json`` for a JSON object per line.
+        log_requests: log a line for each request.
     """
 
     level: Literal["debug", "info", "warning", "error"] = "info"
@@ -388,12 +388,12 @@ class LoggingSettings(Section):
 
 
 class JobsSettings(Section):
-    """``[jobs]``; obeyed by the maintenance process.
+    """``[jobs]``. Used by the maintenance process.
 
     Attributes:
-        max_bytes_per_s: rate at which compaction, draining, scrubbing, checkpoints, replica repair,
-            rebalancing and re-encoding move bytes together, so that disks and network are left to
-            requests; each has a rate of its own besides. 0: no common rate.
+        max_bytes_per_s: maximum combined rate of compaction, draining, scrubbing, checkpoints,
+            replica repair, rebalancing and re-encoding. Use it to reserve disk and network
+            bandwidth for requests. Each job also has its own limit. 0 means no combined limit.
     """
 
     max_bytes_per_s: int = Field(default=0, ge=0, le=1 << 40)
@@ -432,7 +432,9 @@ class Settings(BaseSettings):
         dotenv_settings: PydanticBaseSettingsSource,  # noqa: ARG003
         file_secret_settings: PydanticBaseSettingsSource,  # noqa: ARG003
     ) -> tuple[PydanticBaseSettingsSource, ...]:
-        """Only what is passed: the environment is read by `rucket.config.sources`."""
+        """Uses only constructor arguments, because `rucket.config.sources` reads the
+        environment.
+        """
         return (init_settings,)
 
     @model_validator(mode="after")
@@ -479,16 +481,16 @@ class Settings(BaseSettings):
 
     @property
     def metrics_address(self) -> BindAddress:
-        """Where metrics are served."""
+        """The address of the metrics endpoint."""
         s3_port = self.server.bind_address.port
         above = s3_port + 1 if s3_port < _PORT_MAX else s3_port - 1
         return BindAddress(self.metrics.bind, self.metrics.port or above)
 
     def with_encryption_keys(self) -> Settings:
-        """The same with the keys of `storage.encryption.key_file` in its place.
+        """Returns a copy of the settings with the keys loaded from `storage.encryption.key_file`.
 
         Raises:
-            ConfigurationError: the file can't be used.
+            ConfigurationError: the key file is unusable.
         """
         encryption = self.storage.encryption.with_key_file()
         storage = self.storage.model_copy(update={"encryption": encryption})

@@ -1,4 +1,4 @@
-"""The ``[storage]`` tables of the configuration."""
+"""The ``[storage]`` configuration tables."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def _absolute(path: Path) -> Path:
     absolute = os.path.abspath(path)  # noqa: PTH100 -- Path.resolve would follow links
     try:
         absolute.encode()
-    except UnicodeEncodeError as error:  # SQLite takes no other path
+    except UnicodeEncodeError as error:  # SQLite accepts only UTF-8 paths
         raise ValueError(f"{absolute!r} isn't written in UTF-8") from error
     return Path(absolute)
 
@@ -38,21 +38,23 @@ def _storage_class(text: str) -> str:
 
 
 class WalSettings(Section):
-    """``[storage.wal]``; obeyed by the node process, checkpoints by the maintenance process.
+    """``[storage.wal]``. Used by the node process. The maintenance process uses the checkpoint
+    settings.
 
     Attributes:
-        segment_size_bytes: size of a segment of the write-ahead log. Segments are smaller on a disk
-            that cannot hold 32 of them.
-        segment_age_s: age of a segment at which the next write begins another one, so that old
-            segments can be removed though little is written.
-        recovery: what a start reads. ``light``: the newest segment, and what the index lacks.
-            ``full``: all of log and index, and compares them.
-        checkpoint_log_bytes: growth of the log after which the index gets a new checkpoint, if it
-            is also as much as the index's size.
-        checkpoint_max_bytes_per_s: rate at which a checkpoint is written and read at most.
-        stream_backlog_bytes_max: backlog of the log that is kept for regions and replication
-            targets that can't be reached. For one that is further behind, all objects are compared,
-            which takes longer.
+        segment_size_bytes: size of a write-ahead log segment. Segments are smaller on a disk that
+            cannot hold 32 of them.
+        segment_age_s: age at which the next write starts a new segment. This allows old segments to
+            be deleted even when little is written.
+        recovery: how much is checked at startup. ``light`` reads the newest segment and the records
+            that the index has not applied. ``full`` reads the whole log and index and compares
+            them.
+        checkpoint_log_bytes: log growth that triggers a new index checkpoint. The log must also
+            have grown by at least the size of the index.
+        checkpoint_max_bytes_per_s: maximum rate for writing and reading a checkpoint.
+        stream_backlog_bytes_max: maximum amount of log that is retained for unreachable regions and
+            replication targets. A target that falls further behind needs a slower comparison of all
+            objects.
     """
 
     segment_size_bytes: int = Field(default=64 * 1024 * 1024, ge=1024 * 1024, le=1024**3)
@@ -64,16 +66,16 @@ class WalSettings(Section):
 
 
 class SyncSettings(Section):
-    """``[storage.sync]``; data is obeyed by the gateways, metadata by the node process, the figures
-    by both. What each strategy may lose stands in docs/consistency.md.
+    """``[storage.sync]``. The gateways use `data`, the node process uses `metadata`, and both use
+    the remaining settings. docs/consistency.md describes the data that each strategy can lose.
 
     Attributes:
-        data: when blobs are synced; ``always``: before the answer.
-        metadata: when the log is synced, likewise.
-        period_ms: with ``periodic``, time between syncs.
-        threshold_bytes: with ``threshold``, unsynced bytes at most.
-        threshold_operations: with ``threshold``, unsynced writes at most.
-        idle_ms: with ``threshold``, time without writes after which the rest is synced.
+        data: when blobs are synced. ``always`` syncs before the response is sent.
+        metadata: when the write-ahead log is synced. ``always`` syncs before the response is sent.
+        period_ms: interval between syncs, for ``periodic``.
+        threshold_bytes: maximum unsynced bytes, for ``threshold``.
+        threshold_operations: maximum unsynced writes, for ``threshold``.
+        idle_ms: idle time after which the remaining writes are synced, for ``threshold``.
     """
 
     data: SyncMode = SyncMode.ALWAYS
@@ -85,11 +87,11 @@ class SyncSettings(Section):
 
     @property
     def is_always(self) -> bool:
-        """Whether answers wait for every sync."""
+        """Whether both data and metadata are synced before every response."""
         return self.data is self.metadata is SyncMode.ALWAYS
 
     def strategy(self, mode: SyncMode) -> SyncStrategy:
-        """A strategy with these figures."""
+        """Builds the strategy for `mode` with the configured limits."""
         return SyncStrategy(
             mode,
             period_s=self.period_ms / _MS_PER_S,
@@ -100,12 +102,12 @@ class SyncSettings(Section):
 
 
 class ScrubSettings(Section):
-    """``[storage.scrub]``; obeyed by the maintenance process.
+    """``[storage.scrub]``. Used by the maintenance process.
 
     Attributes:
-        enabled: the scrubber reads everything stored, in cycles, to find damage.
-        cycle_days: time from the begin of one cycle to the next.
-        max_bytes_per_s: rate at which the scrubber reads at most; 16 MiB/s is 9 TiB in 7 days.
+        enabled: periodically read all stored data to detect corruption.
+        cycle_days: interval between the starts of consecutive scrub cycles.
+        max_bytes_per_s: maximum read rate of the scrubber. 16 MiB/s covers 9 TiB in 7 days.
     """
 
     enabled: bool = True
@@ -114,14 +116,15 @@ class ScrubSettings(Section):
 
 
 class PackedSettings(Section):
-    """``[storage.packed]``; obeyed by the gateways and the maintenance process.
+    """``[storage.packed]``. Used by the gateways and the maintenance process.
 
     Attributes:
-        blob_size_bytes_max: size up to which blobs are packed into segments (a MiB, and what
-            encryption adds to it); larger ones are files of their own. 0: all are.
-        segment_size_bytes: size of a segment, where the device has room for it.
-        compaction_dead_ratio_min: share of dead blobs at which a segment is compacted.
-        compaction_max_bytes_per_s: rate at which compaction reads and writes at most.
+        blob_size_bytes_max: maximum size of blobs that are packed into segments. The default is 1
+            MiB plus encryption overhead. Larger blobs are stored as separate files. 0 disables
+            packing.
+        segment_size_bytes: size of a segment, if the device has enough free space.
+        compaction_dead_ratio_min: fraction of deleted data at which a segment is compacted.
+        compaction_max_bytes_per_s: maximum read and write rate of compaction.
     """
 
     blob_size_bytes_max: int = Field(default=1024 * 1024 + 4096, ge=0, le=8 * 1024 * 1024)
@@ -131,26 +134,27 @@ class PackedSettings(Section):
 
 
 class GarbageSettings(Section):
-    """``[storage.garbage]``; obeyed by every gateway process and the maintenance process.
+    """``[storage.garbage]``. Used by the gateways and the maintenance process.
 
     Attributes:
-        reader_lease_s: time for which a read, or a process that doesn't answer, keeps deleted blobs
-            from being removed. Longer reads may be broken off.
+        reader_lease_s: maximum time that a read or an unresponsive process can delay the garbage
+            collection of deleted blobs. Reads that take longer may fail.
     """
 
     reader_lease_s: float = Field(default=6 * 60 * 60.0, ge=10, le=7 * 24 * 60 * 60)
 
 
 class DeviceSettings(Section):
-    """``[[storage.devices]]``; path and draining are obeyed by the supervisor, which prepares the
-    device and notes for all that it drains, the others by every process that writes blobs.
+    """``[[storage.devices]]``. The supervisor uses `path` and `draining` to prepare the device and
+    record its state. Every process that writes blobs uses the remaining settings.
 
     Attributes:
-        path: directory on the device, for Rucket alone.
-        weight: share of new blobs, relative to other devices; 0: none.
-        storage_classes: storage classes of the device's blobs. Default: all that no device names.
-            The archives GLACIER and DEEP_ARCHIVE exist only where a device names them.
-        draining: the device gets no new blobs, and its own are moved to others.
+        path: directory on the device that is reserved for Rucket.
+        weight: relative share of new blobs that the device receives. 0 means no new blobs.
+        storage_classes: storage classes to store on this device. Default: all classes that no
+            device lists. The archive classes GLACIER and DEEP_ARCHIVE are available only if a
+            device lists them.
+        draining: stop writing new blobs to the device and move its blobs to other devices.
     """
 
     path: Annotated[Path, AfterValidator(_absolute)]
@@ -160,31 +164,31 @@ class DeviceSettings(Section):
 
 
 class DrainSettings(Section):
-    """``[storage.drain]``; obeyed by the maintenance process.
+    """``[storage.drain]``. Used by the maintenance process.
 
     Attributes:
-        max_bytes_per_s: rate at which draining reads and writes at most.
+        max_bytes_per_s: maximum read and write rate for draining a device.
     """
 
     max_bytes_per_s: int = Field(default=64 * 1024 * 1024, ge=64 * 1024, le=1 << 40)
 
 
 class ArchiveSettings(Section):
-    """``[storage.archive]``; obeyed by every gateway process.
+    """``[storage.archive]``. Used by the gateway processes.
 
     Attributes:
-        restore_s: time from RestoreObject until an archived object can be read.
+        restore_s: delay after RestoreObject until an archived object is readable.
     """
 
     restore_s: float = Field(default=0.0, ge=0, le=7 * 86_400)
 
 
 class LifecycleSettings(Section):
-    """``[storage.lifecycle]``; obeyed by the maintenance process.
+    """``[storage.lifecycle]``. Used by the maintenance process.
 
     Attributes:
-        interval_s: pause between two passes over all objects with lifecycle rules.
-        day_s: length of a day in lifecycle rules, for tests.
+        interval_s: pause between passes over the objects in buckets with lifecycle rules.
+        day_s: length of a day in lifecycle rules. Change this only for tests.
     """
 
     interval_s: float = Field(default=3600.0, ge=0.1, le=86_400)
@@ -192,13 +196,13 @@ class LifecycleSettings(Section):
 
 
 class AccessLogSettings(Section):
-    """``[storage.access_logs]``: the logs that buckets have by PutBucketLogging; obeyed by every
-    gateway process.
+    """``[storage.access_logs]``, for the logs that PutBucketLogging enables. Used by the gateway
+    processes.
 
     Attributes:
-        interval_s: time from a log's first line until it is delivered, for each gateway process.
-        object_size_bytes: size of all buckets' lines together at which they are delivered earlier.
-        backlog_bytes_max: backlog of lines that can't be delivered; further ones are dropped.
+        interval_s: time that each gateway process collects log lines before they are delivered.
+        object_size_bytes: combined size of the lines for all buckets that triggers early delivery.
+        backlog_bytes_max: maximum size of undelivered lines. Additional lines are dropped.
     """
 
     interval_s: float = Field(default=300.0, ge=0.1, le=86_400)
@@ -207,14 +211,15 @@ class AccessLogSettings(Section):
 
 
 class StorageSettings(Section):
-    """``[storage]``; data_dir is obeyed by every process. Made absolute when it is read.
+    """``[storage]``. Every process uses `data_dir`, which is converted to an absolute path.
 
     Attributes:
-        data_dir: data directory: metadata, and blobs unless there are devices.
-        devices: devices for blobs. Default: the directory ``blobs`` of data_dir.
-        finish_upgrades: when a new release begins to write its own formats, which the release
-            before can't read: ``auto``: on each node from its first start on; ``manual``: at
-            ``rucket cluster finish-upgrade``, and until then the release before can be used again.
+        data_dir: data directory, which holds the metadata. It also holds the blobs unless `devices`
+            is set.
+        devices: devices for blobs. Default: the ``blobs`` directory in `data_dir`.
+        finish_upgrades: when a new release starts writing formats that the previous release cannot
+            read. With ``auto``, each node switches on its first start. With ``manual``, you can
+            roll back until you run ``rucket cluster finish-upgrade``.
     """
 
     data_dir: Annotated[Path, AfterValidator(_absolute)] = Field(
@@ -240,12 +245,12 @@ class StorageSettings(Section):
 
     @property
     def finishes_upgrades(self) -> bool:
-        """Whether a new release writes its own formats without being told."""
+        """Whether upgrades are finalized automatically."""
         return self.finish_upgrades == "auto"
 
     @property
     def archive_classes(self) -> frozenset[str]:
-        """The archives that there are: what is written to them has a device to go to."""
+        """The available archive classes, which are the classes that have a writable device."""
         named = {
             name
             for device in self.devices

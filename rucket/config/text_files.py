@@ -1,8 +1,8 @@
-"""Text files of a server, read as editors save them everywhere.
+"""Reads configuration text files, whichever editor or operating system saved them.
 
-They are UTF-8, UTF-16 or UTF-32, with a byte order mark or without; lines end as on any system. A
-file in a code page is refused, with advice: a guess would change secrets and names. Messages name
-the file and the line, and repeat nothing of it that could be a secret.
+Files may be UTF-8, UTF-16 or UTF-32, with or without a byte order mark, and may use any line
+ending. A file in a legacy code page is rejected, because guessing the encoding could alter secrets
+and names. Error messages name the file and line but never quote content, which could be a secret.
 """
 
 from __future__ import annotations
@@ -23,21 +23,20 @@ TEXT_SIZE_BYTES_MAX: Final = 16 * 1024 * 1024
 _PIECE_SIZE_BYTES: Final = 1024 * 1024
 
 _ERROR_LINE: Final = re.compile(r"\(at line (\d+), ")
-# Characters that word processors and web pages put in place of quotes, blanks and hyphens.
+# Characters that word processors and web pages substitute for quotes, spaces and hyphens.
 _TYPESET: Final = re.compile("[\u00a0\u200b\u2010-\u201f\ufeff]")
 
 
 def read_text(path: Path, *, size_bytes_max: int = TEXT_SIZE_BYTES_MAX) -> str:
-    """The text of a file, with the line ends of Unix.
+    """Reads a text file and converts its line endings to Unix style.
 
     Raises:
-        ConfigurationError: it can't be read, is too large, or isn't in the encoding that it is
-            marked with.
+        ConfigurationError: the file is unreadable, too large, or not in the detected encoding.
     """
     content = b""
     try:
         with path.open("rb") as file:
-            # In pieces: a single read allocates the maximum, however short the file is.
+            # Read in pieces, because a single read would allocate the maximum size.
             while len(content) <= size_bytes_max and (piece := file.read(_PIECE_SIZE_BYTES)):
                 content += piece
     except OSError as error:
@@ -45,7 +44,7 @@ def read_text(path: Path, *, size_bytes_max: int = TEXT_SIZE_BYTES_MAX) -> str:
     if len(content) > size_bytes_max:
         raise ConfigurationError(f"{path} has more than {size_bytes_max:,} bytes: is it this file?")
     content = content.removeprefix(codecs.BOM_UTF8)
-    encoding = json.detect_encoding(content)  # by the other marks, and by NULs
+    encoding = json.detect_encoding(content)  # uses the other byte order marks and NUL patterns
     try:
         text = content.decode(encoding)
     except UnicodeDecodeError as error:
@@ -58,19 +57,19 @@ def read_text(path: Path, *, size_bytes_max: int = TEXT_SIZE_BYTES_MAX) -> str:
 
 
 def parse_toml(text: str, path: Path) -> dict[str, Any]:
-    """The values in the text of a TOML file.
+    """Parses the content of a TOML file.
 
     Raises:
-        ConfigurationError: it isn't TOML.
+        ConfigurationError: the content is not valid TOML.
     """
     try:
         return tomllib.loads(text)
-    except (ValueError, RecursionError) as error:  # no TOML, or tables and numbers without end
+    except (ValueError, RecursionError) as error:  # also excessive nesting or huge numbers
         raise ConfigurationError(f"{path} is not TOML: {error}{_hint(text, str(error))}") from None
 
 
 def _hint(text: str, message: str) -> str:
-    """Names a character that looks right to people and is wrong for TOML."""
+    """Returns a hint if the failing line contains a typographic character that TOML rejects."""
     place = _ERROR_LINE.search(message)
     typeset = place and _TYPESET.search(text.split("\n")[int(place[1]) - 1])
     if not typeset:

@@ -1,7 +1,7 @@
-"""The lines of settings in a TOML file, for messages.
+"""Finds the line number of a setting in a TOML file, for error messages.
 
-The parser doesn't tell. But the first lines of a file can be parsed alone, so the line of a setting
-follows the longest such beginning that lacks it.
+The TOML parser does not report positions. Instead, this module parses successively longer prefixes
+of the file. A setting starts on the line after the longest valid prefix that lacks it.
 """
 
 from __future__ import annotations
@@ -11,15 +11,15 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 LINES_MAX: Final = 2000
-"""Of longer files nothing is said: the time it takes grows with the square of the lines."""
+"""Longer files get no line numbers, because the search takes quadratic time."""
 
 
 def line_of(text: str, path: Sequence[str]) -> int | None:
-    """The line, counted from 1, where the value at `path` begins; None if it can't be found.
+    """Returns the 1-based line on which the value at `path` starts, or None if it is not found.
 
     Args:
-        text: of the whole file.
-        path: names of keys, and indexes of lists. Where an index is left out, any item will do.
+        text: the content of the whole file.
+        path: key names and list indexes. If an index is omitted, any list item matches.
     """
     lines = text.split("\n")
     if len(lines) > LINES_MAX:
@@ -37,7 +37,7 @@ def line_of(text: str, path: Sequence[str]) -> int | None:
 
 
 def says(values: Any, path: Sequence[str]) -> bool:
-    """Whether there is something at `path`; a table of which all is None says nothing."""
+    """Whether a value is set at `path`. A table that contains only None values counts as unset."""
     if not path:
         return _is_said(values)
     name, *below = path

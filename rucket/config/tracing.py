@@ -1,4 +1,4 @@
-"""The ``[tracing]`` table of the configuration."""
+"""The ``[tracing]`` configuration table."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _OWN_HEADERS: Final = frozenset(
 
 
 def _url(url: str) -> str:
-    """The URL that spans are posted to: OTLP's usual path where none is given."""
+    """Validates the collector URL and adds the standard OTLP path if it has no path."""
     if not url:
         return url
     parts = read_server_url(
@@ -37,15 +37,16 @@ def _url(url: str) -> str:
 
 
 class TracingSettings(Section):
-    """``[tracing]``; obeyed by every gateway process and the maintenance process.
+    """``[tracing]``. Used by the gateways and the maintenance process.
 
     Attributes:
-        url: URL of an OpenTelemetry collector that takes OTLP over HTTP, such as
-            ``http://127.0.0.1:4318``; turns tracing on. Without a path it gets ``/v1/traces``.
-        sample_ratio: share of requests that begin a trace, 0 to 1. One that comes with a
-            ``traceparent`` continues that trace if it is sampled, and begins none.
-        headers: headers for the collector, each a name, a colon and a value, for credentials.
-        include_keys: spans have the keys of objects.
+        url: URL of an OpenTelemetry collector that accepts OTLP over HTTP, such as
+            ``http://127.0.0.1:4318``. Setting it enables tracing. The path defaults to
+            ``/v1/traces``.
+        sample_ratio: fraction of requests that start a trace, from 0 to 1. A request with a
+            ``traceparent`` header is traced only if its parent trace is sampled.
+        headers: headers to send to the collector, such as credentials, each as ``name: value``.
+        include_keys: include object keys in spans.
     """
 
     url: Annotated[str, AfterValidator(_url)] = ""
@@ -70,11 +71,11 @@ class TracingSettings(Section):
         return bool(self.url)
 
     def make_tasks(self, thread_count: int, waiting_count_max: float = math.inf) -> AsyncioTasks:
-        """The tasks of work that is traced if requests are."""
+        """Creates a `Tasks` implementation that propagates spans if tracing is enabled."""
         kind = ContextTasks if self.is_on else AsyncioTasks
         return kind(thread_count, waiting_count_max)
 
     def header_values(self) -> dict[str, str]:
-        """`headers`, read."""
+        """Returns the parsed `headers`."""
         found = (_HEADER.fullmatch(header.get_secret_value()) for header in self.headers)
         return {header[1].lower(): header[2] for header in found if header is not None}

@@ -1,7 +1,7 @@
-"""Sizes and durations as people write them: ``64MiB``, ``7d``, ``1h 30m``.
+"""Parses human-readable sizes and durations, such as ``64MiB``, ``7d`` and ``1h 30m``.
 
-The name of a setting has its unit, as everywhere: ``size_bytes``, ``interval_s``. A plain number is
-in that unit.
+The name of a setting includes its unit, as in ``size_bytes`` and ``interval_s``. A plain number is
+interpreted in that unit.
 """
 
 from __future__ import annotations
@@ -39,22 +39,24 @@ _UNITS: Final = (
 
 
 def unit_of(setting: str) -> str:
-    """The unit of a setting: bytes, seconds, milliseconds or days; empty if none of these.
+    """Returns a setting's unit: bytes, seconds, milliseconds, days, or an empty string.
 
     Args:
-        setting: the last part of its name.
+        setting: the last component of the setting's name.
     """
     return next((unit for ends, unit, _ in _UNITS if ends.search(setting)), "")
 
 
 def advice_for(setting: str) -> str:
-    """How a size or a duration is written; empty for settings that are neither."""
+    """Returns a syntax hint for a size or duration setting, or an empty string for other
+    settings.
+    """
     unit = unit_of(setting)
     return _SIZE_ADVICE if unit == "bytes" else _DURATION_ADVICE.format(unit) if unit else ""
 
 
 def amount(setting: str, value: object) -> object:
-    """The number that is meant by a size or a duration; anything else as it is."""
+    """Converts a size or duration string to a number. Returns any other value unchanged."""
     unit = unit_of(setting)
     if not unit or not isinstance(value, str):
         return value

@@ -1,4 +1,4 @@
-"""``[storage.encryption.vault]``: an outside service that keeps the keys of SSE-KMS."""
+"""The ``[storage.encryption.vault]`` table: an external KMS for SSE-KMS."""
 
 from __future__ import annotations
 
@@ -22,18 +22,19 @@ _MOUNT: Final = re.compile(r"[A-Za-z0-9_-]+(/[A-Za-z0-9_-]+)*")
 
 
 class VaultSettings(Section):
-    """``[storage.encryption.vault]``; obeyed by every gateway process.
+    """``[storage.encryption.vault]``. Used by the gateway processes.
 
     Attributes:
-        url: URL of HashiCorp Vault or OpenBao, whose transit engine keeps the KMS keys
-            (``aws:kms``); empty: none. ``https``, or ``http`` on this machine.
-        keys: names of the engine's keys that clients may use; the first is the default.
-        mount: path of the transit engine.
-        token: token for Vault.
-        token_file: file with the token instead. It is read with every request to Vault, so that an
-            agent can renew it.
-        ca_file: certificate authorities (PEM) for Vault's certificate, in place of the system's.
-        timeout_s: time for connecting, and for an answer.
+        url: URL of a HashiCorp Vault or OpenBao server whose transit engine holds the KMS keys
+            (``aws:kms``). It must use ``https`` unless the server is on this machine. Leave empty
+            to disable Vault.
+        keys: names of the transit keys that clients may use. The first key is the default.
+        mount: mount path of the transit engine.
+        token: token for authenticating to Vault.
+        token_file: file that contains the token, as an alternative to `token`. The file is read for
+            every Vault request, so that an agent can renew the token.
+        ca_file: CA certificates (PEM) that verify Vault, instead of the system's CAs.
+        timeout_s: timeout for connecting to Vault and for each response.
     """
 
     url: str = ""
@@ -78,10 +79,10 @@ class VaultSettings(Section):
         return self
 
     def key_service(self) -> VaultTransit | None:
-        """Vault; None if there is none.
+        """Returns the Vault client, or None if Vault is not configured.
 
         Raises:
-            ConfigurationError: the certificates in `ca_file` can't be used.
+            ConfigurationError: the certificates in `ca_file` cannot be loaded.
         """
         if not self.url:
             return None
@@ -91,10 +92,10 @@ class VaultSettings(Section):
         )
 
     def read_token(self) -> str:
-        """The token, as it is now.
+        """Returns the current token.
 
         Raises:
-            ConfigurationError: the file can't be read, or there is none in it.
+            ConfigurationError: the token file is unreadable or contains no token.
         """
         if self.token_file is None:
             return self.token.get_secret_value()

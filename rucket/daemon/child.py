@@ -1,7 +1,7 @@
-"""The common start and end of the processes that a supervisor forks.
+"""Startup and shutdown code shared by the supervisor's child processes.
 
-The work of a process is a module with a `ChildMain` of the name ``main``. Anything it prints by
-mistake goes to standard error, as the log does.
+Each role is a module with a `ChildMain` named ``main``. Stray output from a child is redirected to
+standard error, where the log goes.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ _log = get_logger(__name__)
 
 
 LAST_ROLE = "node"
-"""The others need it until they have ended, so that it ends when the supervisor says so."""
+"""The other processes depend on this role, so it ignores SIGTERM and waits for the supervisor."""
 
 
 StopSignal: TypeAlias = asyncio.Event
-"""Set when the process shall end, once."""
+"""Set once, when the process should stop."""
 
 NotifyReady: TypeAlias = Callable[[], None]
 ChildMain: TypeAlias = Callable[[Settings, RowStamps, StopSignal, NotifyReady], Awaitable[None]]
@@ -42,14 +42,14 @@ ChildMain: TypeAlias = Callable[[Settings, RowStamps, StopSignal, NotifyReady], 
 
 @dataclass(frozen=True, slots=True)
 class ChildOrder:
-    """The order for a child process.
+    """The parameters of a child process.
 
     Attributes:
-        module: has the ``main``.
-        name: the role, with a number where there are several: the name of its slot, which the
-            process that replaces it will have as well.
-        row_stamps: the node's announcements of changed index rows.
-        metrics_directory: where processes leave their metrics; empty where there are none.
+        module: the module that contains ``main``.
+        name: the name of the process slot, which a replacement process reuses. It is the role,
+            followed by a number if the role has several processes.
+        row_stamps: the shared memory through which the node announces changed index rows.
+        metrics_directory: the directory for metric files. Empty if metrics are disabled.
     """
 
     module: str
@@ -61,12 +61,12 @@ class ChildOrder:
 
 
 def run_child(order: ChildOrder, to_supervisor: int) -> ExitCode:
-    """Carries out an order, in a process that was forked for it.
+    """Runs a role in a newly forked process.
 
-    `main` runs on uvloop. It calls `notify_ready()` when it does its work, and returns soon after
-    `stop` is set. An OperatingError that it raises is logged as one line; CorruptionError,
-    UnknownFormatError, DataDirectoryError and ConfigurationError end the whole server, after
-    anything else the process is started again.
+    `main` runs on uvloop. It calls `notify_ready()` once it is operational and returns soon after
+    `stop` is set. An OperatingError is logged as a single line. CorruptionError,
+    UnknownFormatError, DataDirectoryError and ConfigurationError stop the whole server. After any
+    other error, the supervisor restarts the process.
 
     Returns:
         The exit code of the process.
@@ -81,7 +81,7 @@ def run_child(order: ChildOrder, to_supervisor: int) -> ExitCode:
             try:
                 runner.run(_with_stop_signal(order, main, to_supervisor))
             except EssentialTaskFailed:
-                # At once: to end the other tasks in order may wait for the very thing that failed.
+                # Exit immediately, because an orderly shutdown could wait for the task that failed.
                 os._exit(ExitCode.OPERATING_ERROR)
     except OperatingError as error:
         code = exit_code_of(error)
@@ -109,7 +109,7 @@ def _ignore() -> None:
 
 
 def _leave_standard_streams() -> None:
-    """A child has no input, and its output belongs into the log."""
+    """Redirects standard input from /dev/null and standard output to the log."""
     nothing = os.open(os.devnull, os.O_RDONLY)
     os.dup2(nothing, 0)
     os.close(nothing)
@@ -117,5 +117,5 @@ def _leave_standard_streams() -> None:
 
 
 def _tell(to_supervisor: int, line: bytes) -> None:
-    with contextlib.suppress(BrokenPipeError):  # it is gone; the signal for that is on its way
+    with contextlib.suppress(BrokenPipeError):  # the supervisor died, and SIGKILL will follow
         os.write(to_supervisor, line + b"\n")

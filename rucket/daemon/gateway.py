@@ -1,7 +1,7 @@
-"""A gateway process: HTTP in front of the service layer, one of several that share the port.
+"""The gateway process, which serves HTTP on top of the service layer.
 
-Each listens with SO_REUSEPORT, so the kernel spreads connections over them, and one that dies takes
-only its own requests with it. It keeps no state of its own.
+Gateways are stateless and share a port with SO_REUSEPORT, so the kernel distributes connections
+among them. If a gateway dies, only its own requests fail.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ async def main(
         application = make_app(parts.gateway, recorder)
     else:
         application = tracing.trace_clients(make_app(parts.gateway, tracing.observe(recorder)))
-        # Not essential: requests are answered without traces, too.
+        # Not essential, because requests can be served without tracing.
         background.append(parts.tasks.spawn(tracing.delivery.run(), "traces"))
     server = HttpServer(
         application,
@@ -77,7 +77,7 @@ async def main(
         parts.gateway.upload_memory,
     )
     lease = build_lease(settings)
-    # Before the first request: blobs that it reads are not to be removed.
+    # Publish the watermark before the first request, to protect the blobs that the request reads.
     await publish_floor(parts.gateway, lease)
     background.append(spawn(publish_floor_often(parts.gateway, lease), "read-floor"))
     copies = None
@@ -124,7 +124,7 @@ async def main(
     parts.commits.close()
     parts.index.close()
     lease.close()
-    if tracing is not None:  # last, since it may wait
+    if tracing is not None:  # last, because it may block
         await tracing.delivery.close()
 
 

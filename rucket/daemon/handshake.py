@@ -1,15 +1,16 @@
-"""The messages of a child to its supervisor, and the signal that ends it.
+"""The protocol between a child process and the supervisor.
 
-It is forked, and so has its order and the settings in its memory: command lines, environments and
-files can be read by others. It answers through a pipe, by lines, each one of ::
+A child inherits its parameters and settings in memory through the fork, because other users could
+read a command line, an environment or a file. The child reports through a pipe with these lines::
 
-    ready               the child does its work
-    refused REASON      the child ends, and starting it again would be of no use
+    ready               the child is operational
+    refused REASON      the child is exiting, and a restart would not help
 
-and in the end an exit code. A child that ends in any other way is started again.
+The child finally exits with an `ExitCode`. Unless it has refused to run, a child that exits is
+restarted.
 
-To end, a child is told with SIGUSR1 and not SIGTERM: a shell, ``timeout`` and systemd send SIGTERM
-to all processes of a server at once, and the node has to wait for the gateways, which need it.
+The supervisor stops a child with SIGUSR1 instead of SIGTERM. A shell, ``timeout`` and systemd send
+SIGTERM to all processes at once, but the node must outlive the gateways that depend on it.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ LINE_SIZE_BYTES_MAX: Final = 4096
 
 @enum.unique
 class ExitCode(enum.IntEnum):
-    """How a process of the server ends; 0 to 2 are those of the command line as well."""
+    """The exit codes of server processes. The command line also uses codes 0 to 2."""
 
     DRAINED = 0
     OPERATING_ERROR = 1
@@ -44,11 +45,11 @@ class ExitCode(enum.IntEnum):
 
 
 FINAL_EXIT_CODES: Final = frozenset({ExitCode.CONFIGURATION_ERROR, ExitCode.REFUSED})
-"""Starting the child again would change nothing."""
+"""The exit codes after which restarting the child would not help."""
 
 
 def exit_code_of(error: OperatingError) -> ExitCode:
-    """How a process ends that can't go on because of `error`."""
+    """Returns the exit code for a process that is terminated by `error`."""
     match error:
         case ConfigurationError():
             return ExitCode.CONFIGURATION_ERROR

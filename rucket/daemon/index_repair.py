@@ -8,8 +8,8 @@
     scrubber      checks the index at once: no damage ───────> the note is removed
                                             damage again ────> FAILED
 
-The state is stored in ``state/index-repair.json``. Only a complete check without damage leads out
-of FAILED, so damage that a rebuild cannot repair causes one restart and no more.
+The state is stored in ``state/index-repair.json``. Only a complete check that finds no damage
+clears FAILED, so damage that a rebuild cannot repair causes only a single restart.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ if TYPE_CHECKING:
 INDEX_REPAIR_FORMAT_VERSION: Final = 1
 POLL_S: Final = 1.0
 STAGGER_S_MAX: Final = 5.0
-"""Nodes that find damage together wait for different times, so that they restart one by one."""
+"""A random delay up to this limit keeps damaged nodes from restarting at the same time."""
 SOURCE_RETRY_S: Final = 600.0
 """Checking whether a rebuild is possible reads the whole write-ahead log."""
 
@@ -66,7 +66,7 @@ _FORMAT: Final = DocumentFormat[RepairState](INDEX_REPAIR_FORMAT_VERSION, "state
 
 
 class IndexRepair:
-    """The repair of one node's index. All methods block unless they are coroutines.
+    """Repairs the index of a node. All methods block unless they are coroutines.
 
     Attributes:
         state: None if the index is not known to be damaged.
@@ -158,7 +158,9 @@ class IndexRepair:
         return f"the write-ahead log or the checkpoints are damaged too. {_MANUAL}"
 
     def _can_be_refilled(self) -> bool:
-        """A refill sets files aside twice, and a node stops when it has done that too often."""
+        """Whether peers can replace the metadata. That takes two of the `SET_ASIDE_MAX`
+        attempts.
+        """
         kept_count = len(set_aside_before(self._directory, self._disk))
         return self._is_member and kept_count + 2 <= SET_ASIDE_MAX
 

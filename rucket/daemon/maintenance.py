@@ -1,7 +1,7 @@
-"""The maintenance process: runs the jobs of a node (`rucket.jobs.runner`).
+"""The maintenance process, which runs a node's background jobs (`rucket.jobs.runner`).
 
-Beside them it watches the cluster, backlogs and open files. These watches aren't jobs: without them
-other nodes, metrics and repair go by outdated facts, so none may be paused.
+The process also monitors the cluster, replication backlogs and open files. These monitors are not
+jobs and cannot be paused, because peers, metrics and repair would then act on stale information.
 """
 
 from __future__ import annotations
@@ -79,7 +79,9 @@ if TYPE_CHECKING:
     from rucket.store.index.row_stamps import RowStamps
 
 REPAIR_RETRY_S = 5.0
-"""Not long, as on a full disk: as long as replicas are missing, others mustn't be lost."""
+"""The retry delay is short, even on a full disk, because data is at risk while replicas are
+missing.
+"""
 
 _JOB_FILE_INTERVAL_S = 1.0
 _DAY_MS = 24 * 60 * 60 * 1000
@@ -192,9 +194,9 @@ async def main(
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
     parts.commits.close()
-    parts.tasks.close()  # whose threads use what is closed next
+    parts.tasks.close()  # its threads use the resources that are closed next
     resources.close()
-    if traces is not None:  # last, since it may wait
+    if traces is not None:  # last, because it may block
         await traces.close()
     index_repair.raise_if_requested()
 
@@ -203,11 +205,11 @@ async def main(
 
 
 def _garbage(settings: Settings, parts: GatewayParts) -> Job:
-    """Removes garbage, unless a backup is being made."""
+    """Builds the garbage collection job, which is suspended during backups."""
     gate = GarbageGate(settings.storage.directory.garbage_gate)
     lowest_floor_hlc: Callable[[], int | None] = build_leases(settings).lowest_floor_hlc
     if parts.cluster is not None:
-        # Also for a node that cannot be marked out, as in a cluster of three.
+        # The limit also applies to a node that cannot be marked out, as in a three-node cluster.
         silence_s_max = min(settings.storage.garbage.reader_lease_s, settings.cluster.out_after_s)
         members = parts.cluster.members
         lowest_floor_hlc = floor_of_all(lowest_floor_hlc, members, SystemClock(), silence_s_max)
@@ -227,7 +229,7 @@ def _re_encoding(
     metrics: RepairMetrics,
     throttle: Throttle,
 ) -> Job:
-    """Re-encodes the blobs that have too many or too few fragments for the nodes."""
+    """Builds the job that re-encodes blobs with too many or too few fragments for the cluster."""
     cluster, gateway = settings.cluster, parts.gateway
     fit = FitOfBlobs(parts.devices.blobs, members)
     widening = WideningPolicy(
@@ -238,7 +240,7 @@ def _re_encoding(
 
 
 def _lifecycle(settings: Settings, parts: GatewayParts, streams: Sequence[StreamParts]) -> Job:
-    """Carries out the lifecycle rules of buckets."""
+    """Builds the job that applies bucket lifecycle rules."""
     others = {each.region: each.stream for each in streams}
     chosen = settings.storage.lifecycle
     look = LifecyclePass(
@@ -250,7 +252,7 @@ def _lifecycle(settings: Settings, parts: GatewayParts, streams: Sequence[Stream
     return look.job(chosen.interval_s)
 
 
-# --- watching jobs and the cluster
+# --- job and cluster monitors
 
 
 async def _stop_for_index_repair(
@@ -263,7 +265,7 @@ async def _stop_for_index_repair(
 
 
 async def _tell_of_jobs(settings: Settings, parts: GatewayParts, runner: Runner) -> NoReturn:
-    """Has gateway processes know how the jobs are, for ever."""
+    """Periodically publishes the job status for the gateway processes."""
     file = jobs_file(settings.storage.directory)
     while True:
         await parts.tasks.run_blocking(file.write, runner.status())

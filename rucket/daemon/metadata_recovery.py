@@ -1,5 +1,7 @@
-"""Sources for damaged metadata of a node: its own log and checkpoints, else the other nodes. They
-are checked before anything is set aside (`rucket.datadir.damaged_metadata`).
+"""Finds a source for replacing a node's corrupt metadata: its own log and checkpoints, or its
+peers.
+
+The source is confirmed before anything is set aside (`rucket.datadir.damaged_metadata`).
 """
 
 from __future__ import annotations
@@ -34,7 +36,7 @@ if TYPE_CHECKING:
     from rucket.ports.member_transport import MemberTransport
 
 SET_ASIDE_MAX: Final = 3
-"""A disk that has damaged metadata so often isn't trusted any more."""
+"""A disk that has corrupted metadata this many times is no longer trusted."""
 
 _LOOK_S: Final = 1.0
 _GREETING_S_MAX: Final = 5.0
@@ -43,8 +45,8 @@ _logger = logging.getLogger(__name__)
 
 
 async def await_refill(settings: Settings, damage: DamagedMetadataError, stop: StopSignal) -> None:
-    """Notes that damaged metadata is to be set aside, once other nodes can replace it. Returns
-    without it where this node belongs to no cluster, or is told to stop.
+    """Waits until corrupt metadata can be replaced, and then requests that it be set aside. Returns
+    without a request if this node is not in a cluster or is stopping.
     """
     disk, directory = OsDisk(), settings.storage.directory
     journal = _read_journal(disk, directory.journal)
@@ -78,14 +80,14 @@ async def await_refill(settings: Settings, damage: DamagedMetadataError, stop: S
 
 
 def can_build_index(directory: DataDirectory, disk: Disk) -> bool:
-    """Whether the log is whole, and goes back to the first command or to a checkpoint. Blocks."""
+    """Whether the log is intact and reaches back to the first record or to a checkpoint. Blocks."""
     log = check_log(disk, directory.log)
     checkpoints = list_checkpoints(disk, directory.checkpoints)
     return bool(log.segment_count) and can_be_rebuilt(log, checkpoints)
 
 
 def _read_journal(disk: Disk, directory: str) -> Journal | None:
-    """The readable part of a node's journal; None where this node never belonged to a cluster."""
+    """Returns the readable part of the Raft log, or None if the node was never in a cluster."""
     journal = Journal()
     entries = (
         entry
@@ -115,7 +117,7 @@ async def _await_majority(
     )
     own = settings.cluster.node_id
     others = sorted(settings.cluster.members.keys() - {own})
-    # The greeting has no number and no journal: no node counts on it.
+    # This handshake has no incarnation number and no Raft log, so no peer relies on this node.
     greeting = Greeting(f"{own}/", (), max(1, last), had_data=True)
     said = ""
     while True:
@@ -143,7 +145,7 @@ async def _await_majority(
 
 
 async def _greeting_of(transport: MemberTransport, node: str, own: Greeting) -> Greeting | None:
-    """The greeting of another node; None if it doesn't answer."""
+    """Returns a peer's handshake message, or None if the peer does not respond."""
     with suppress(ConnectionLostError, TimeoutError):
         connection = await transport.connect(node)
         try:
@@ -157,7 +159,7 @@ async def _greeting_of(transport: MemberTransport, node: str, own: Greeting) -> 
 
 
 def whole_voters(greetings: Iterable[Greeting], last: int) -> tuple[Collection[str], set[str]]:
-    """The voters of a cluster, as the node with the newest data knows them, and the voters among
+    """Returns the cluster's voters according to the most up-to-date node, and the voters in
     `greetings` that have the command `last`.
     """
     with_region = sorted(

@@ -1,7 +1,7 @@
-"""The node process: the one that owns the log and writes the index.
+"""The node process, which owns the log and writes the index.
 
-It recovers, then takes commands from the gateways; the order of things is the store's. Every now
-and then it makes the index durable, so that a restart has little to replay and the log stays
+The process runs recovery and then accepts commands from the gateways, which the store orders and
+applies. It periodically syncs the index, so that a restart has little to replay and the log stays
 short.
 """
 
@@ -102,15 +102,15 @@ async def _serve(
 
 
 async def _raise_version(node: NodeParts, running: asyncio.Future[None]) -> None:
-    """Before anybody is served, so that all that this release knows counts from the first request
-    on. Without room for it, the next start does it.
+    """Raises the cluster version before serving, so that this release's rules apply from the first
+    request. If the disk is full, the next start tries again.
     """
     version = node.directory.read_identity().announced_version
     raising = asyncio.ensure_future(raise_alone(node.store, node.index, SystemRandom(), version))
     await asyncio.wait({running, raising}, return_when=asyncio.FIRST_COMPLETED)
     if not raising.done():
         raising.cancel()
-        return  # the node can't go on, and says why
+        return  # the node has failed, and the caller reports the error
     try:
         await raising
     except OperatingError as error:
@@ -118,8 +118,8 @@ async def _raise_version(node: NodeParts, running: asyncio.Future[None]) -> None
 
 
 async def _hand_over(log: ReplicatedLog) -> None:
-    """Has another node lead before this one stops, which spares the cluster an election by
-    time-out. Gives up soon: the others manage without.
+    """Transfers leadership before this node stops, which saves the cluster an election timeout.
+    Gives up quickly, because the remaining nodes can still hold an election.
     """
     for _ in range(_HAND_OVER_ATTEMPTS_MAX):
         if not log.leads:
@@ -158,7 +158,7 @@ async def _measure_quorum(tasks: Tasks, log: ReplicatedLog) -> NoReturn:
 
 
 async def _measure_upgrade(tasks: Tasks, index: IndexReader) -> None:
-    """Returns when the upgrade to this release is finished."""
+    """Updates the upgrade metric until the upgrade to this release is finalized."""
     metrics = UpgradeMetrics()
     while True:
         with index.snapshot() as snapshot:

@@ -35,12 +35,11 @@ _log = get_logger(__name__)
 
 
 def check_encryption_keys(settings: Settings) -> None:
-    """Finds out whether the master keys that objects are encrypted under are there, and the files
-    that a key service takes.
+    """Checks that all required master keys are configured and that the KMS files are readable.
 
     Raises:
-        ConfigurationError: a key is missing, or a file can't be used.
-        OperatingError: the list of master keys can't be read.
+        ConfigurationError: a key is missing, or a file is unusable.
+        OperatingError: the key registry cannot be read.
     """
     register = KeyRegister(OsDisk(), settings.storage.directory.key_register)
     register.check(settings.storage.encryption.key_ring())
@@ -50,11 +49,11 @@ def check_encryption_keys(settings: Settings) -> None:
 
 
 def list_master_key(settings: Settings) -> None:
-    """Lists the master key that will be used from now on. The data directory is locked, and nothing
-    is in the way of a start any more: a listed key has to be configured at every later one.
+    """Registers the active master key. Call this with the data directory locked and after all
+    checks, because every later start requires a registered key.
 
     Raises:
-        OperatingError: the list can't be written.
+        OperatingError: the key registry cannot be written.
     """
     ring = settings.storage.encryption.key_ring()
     if ring is not None:
@@ -63,13 +62,13 @@ def list_master_key(settings: Settings) -> None:
 
 
 def check_addresses(settings: Settings) -> None:
-    """Finds out whether the server will be able to listen.
+    """Checks that the server can listen on its addresses.
 
-    Gateway processes share their port (SO_REUSEPORT), so that two servers would share it as well,
-    each with half of the clients. That is why it is tried without sharing first.
+    Gateways share their port with SO_REUSEPORT, so a second server could bind it too and take half
+    of the clients. The probe therefore binds without that option.
 
     Raises:
-        OperatingError: another process listens there, or it is no address of this machine.
+        OperatingError: an address is in use or does not belong to this machine.
     """
     _probe("server.bind", settings.server.bind_address)
     if settings.metrics.enabled:
@@ -79,17 +78,17 @@ def check_addresses(settings: Settings) -> None:
 
 
 def _region_address(settings: Settings) -> tuple[str, BindAddress]:
-    """Where this node listens for other regions, and the setting that says so."""
+    """Returns the setting and the address on which this node listens for other regions."""
     setting = "geo.bind" if settings.geo.bind else "geo.regions"
     return setting, settings.geo.bind_address(settings.server.region)
 
 
 def check_member_addresses(settings: Settings) -> None:
-    """Finds out whether a node of a cluster will be able to listen for the others, which are known.
+    """Checks that a cluster node can listen for its peers. Discovery must already have finished.
 
     Raises:
-        ConfigurationError: the server itself needs a port for something else.
-        OperatingError: another process listens there, or it is no address of this machine.
+        ConfigurationError: another setting of this server uses the same port.
+        OperatingError: an address is in use or does not belong to this machine.
     """
     cluster = settings.cluster
     if not cluster.is_on:
@@ -113,10 +112,10 @@ def check_member_addresses(settings: Settings) -> None:
 
 
 def check_open_files(settings: Settings) -> None:
-    """Raises the limit on open files, and complains where that isn't enough.
+    """Raises the open file limit, and warns if the limit is still low.
 
     Raises:
-        OperatingError: nothing would work with it.
+        OperatingError: the limit is too low to run a server.
     """
     limit = raise_open_files_limit()
     if limit < OPEN_FILES_MIN:
@@ -134,11 +133,11 @@ def check_open_files(settings: Settings) -> None:
 
 
 def check_tls(settings: Settings) -> None:
-    """Finds out whether certificate and key can be used, and complains where clients refuse them;
-    and whether the certificates that targets of replication are known by can be read.
+    """Checks that the certificate, its key and the CA files of replication targets can be loaded.
+    Warns if clients would reject the certificate.
 
     Raises:
-        ConfigurationError: they can't.
+        ConfigurationError: a file cannot be loaded.
     """
     certificate, key = settings.server.tls_cert, settings.server.tls_key
     if certificate is not None and key is not None:
@@ -157,7 +156,7 @@ def _probe(setting: str, address: BindAddress, hint: str = "") -> None:
     family = socket.AF_INET6 if ":" in address.host else socket.AF_INET
     for attempt in range(round(_PORT_WAIT_S / _POLL_INTERVAL_S) + 1):
         with socket.socket(family, socket.SOCK_STREAM) as probe:
-            # Connections of an earlier server that linger (TIME_WAIT) don't count.
+            # Ignore connections of an earlier server that are in TIME_WAIT.
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             try:
                 probe.bind((address.host, address.port))

@@ -1,10 +1,9 @@
-"""A child process, as its supervisor sees it: forked with an order, heard, signalled, reaped.
+"""The supervisor's handle on a child process: forking, reading its reports, signaling and reaping.
 
-The supervisor imports the code of children once, and forks them: they start in an instant, and
-share the memory that holds the code. That is safe because it has one thread, no event loop, no
-metric and no open database, and importing a module of ours or of a library gives it none.
-
-A child closes all descriptors but its own ones, and never returns into the code of the supervisor.
+The supervisor imports the children's code once and then forks, so children start instantly and
+share the memory that holds the code. Forking is safe because the supervisor has a single thread and
+no event loop, metrics or open database, and no import creates any of these. A child closes all
+descriptors except its own and never returns into the supervisor's code.
 """
 
 from __future__ import annotations
@@ -39,13 +38,13 @@ _COLLECTOR_THRESHOLDS: Final = (10_000, 20, 20)
 
 
 def prepare_children(modules: Iterable[str]) -> None:
-    """Makes this process one that children can be forked from.
+    """Prepares this process for forking children.
 
-    They inherit the modules, the memory settings of `spare_memory`, and an environment without
-    settings.
+    The children inherit the imported modules, the memory tuning of `spare_memory`, and an
+    environment from which the settings have been removed.
     """
     forget_variables(ENVIRONMENT_PREFIX)
-    gc.disable()  # it would look at all modules again and again while they are imported
+    gc.disable()  # the collector would repeatedly scan all modules during the imports
     for module in modules:
         importlib.import_module(module)
     spare_memory()
@@ -53,11 +52,12 @@ def prepare_children(modules: Iterable[str]) -> None:
 
 
 def spare_memory() -> None:
-    """Has less done about memory in this process and its children, once all is imported.
+    """Reduces memory management overhead in this process and its children. Call after all imports.
 
-    glibc keeps freed memory. The cyclic collector leaves imported modules alone, or it would write
-    to all of them and so end the sharing, and runs less often: it cost a gateway an eighth of its
-    time, while nearly all objects of a request go by reference count.
+    glibc is configured to keep freed memory. Imported modules are frozen, because the cyclic
+    garbage collector would otherwise write to them and break copy-on-write sharing. The collector
+    also runs less often. It used to take an eighth of a gateway's time, although reference counting
+    frees almost all objects of a request.
     """
     keep_freed_memory()
     gc.collect()
@@ -66,24 +66,25 @@ def spare_memory() -> None:
 
 
 class ChildProcess:
-    """A process of the server.
+    """A forked server process.
 
     Args:
-        held_descriptor: stays open in the child as long as it lives (the lock on the data
-            directory: it stays locked until the last process has gone).
+        held_descriptor: a descriptor that stays open for the life of the child. This is the data
+            directory lock, which is therefore held until the last process exits.
 
     Attributes:
-        output_descriptor: readable when the child has said something, or has ended.
-        has_said_all: nothing more will come from it.
+        output_descriptor: becomes readable when the child reports something or exits.
+        has_said_all: whether the child's pipe has reached end of file.
 
     Raises:
-        OSError: there are no resources for another process.
+        OSError: the system lacks the resources for another process.
     """
 
     def __init__(self, order: ChildOrder, held_descriptor: int) -> None:
         supervisor_pid = os.getpid()
         self.output_descriptor, to_supervisor = os.pipe()
-        # As long as the child has our handlers, a signal for it would count as one for us.
+        # Block signals until the child has reset its handlers. Otherwise, a signal to the child
+        # would be reported to the supervisor.
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
         try:
             self.pid = os.fork()
@@ -101,7 +102,7 @@ class ChildProcess:
         self.has_said_all = False
 
     def read_lines(self) -> list[bytes]:
-        """The whole lines that have arrived since the last call."""
+        """Returns the complete lines that have arrived since the last call."""
         lines: list[bytes] = []
         for _ in range(_READS_MAX):
             try:
@@ -117,7 +118,9 @@ class ChildProcess:
         return lines
 
     def exit_code(self) -> int | None:
-        """The exit code, negative for a signal; None while the process runs. Reaps it."""
+        """Reaps the process and returns its exit code (negative for a signal), or None if it
+        runs.
+        """
         if self._exit_code is None:
             pid, status = os.waitpid(self.pid, os.WNOHANG)
             if pid != 0:
@@ -125,12 +128,12 @@ class ChildProcess:
         return self._exit_code
 
     def send_signal(self, number: signal.Signals) -> None:
-        """Signals it; harmless when it has ended."""
+        """Sends a signal to the process. Does nothing if the process has exited."""
         if self.exit_code() is None:
             os.kill(self.pid, number)
 
     def close(self) -> None:
-        """Gives the pipe back, after the process was reaped."""
+        """Closes the pipe. Call this after the process has been reaped."""
         os.close(self.output_descriptor)
 
 
@@ -141,7 +144,7 @@ def _live(
     to_supervisor: int,
     held_descriptor: int,
 ) -> NoReturn:
-    """The whole life of the child. It never returns to the code above on the stack."""
+    """Runs the child after the fork and exits without returning to the caller."""
     code = ExitCode.OPERATING_ERROR
     try:
         end_with_parent(supervisor_pid)

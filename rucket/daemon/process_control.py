@@ -1,5 +1,5 @@
-"""Services of Linux and glibc for processes: end with the parent, have a name, open many files,
-keep freed memory, forget a variable.
+"""Linux and glibc process controls: the parent death signal, the process name, the open file limit,
+allocator tuning and scrubbing of environment variables.
 
 Source: prctl(2), setrlimit(2), mallopt(3), proc(5).
 """
@@ -25,21 +25,20 @@ _ALLOCATOR: Final = {
     "MALLOC_MMAP_THRESHOLD_": (-3, 32 * 1024**2),
     "MALLOC_TRIM_THRESHOLD_": (-1, 256 * 1024**2),
 }
-"""By the variable that an operator can set instead: a parameter of mallopt(3) and its value."""
+"""mallopt(3) parameters and values, keyed by the environment variable that overrides each."""
 
 _LIBC = ctypes.CDLL(None, use_errno=True)
 _LIBC.getenv.restype = ctypes.c_void_p
 
 
 def end_with_parent(parent_pid: int) -> None:
-    """Makes the kernel kill this process, just forked, when its parent ends.
+    """Makes the kernel kill this newly forked process when its parent exits.
 
-    Its signals are its own from then on. It ignores signals that a terminal, or a shell that ends a
-    whole group, sends to all processes at once: the parent alone decides in what order its children
-    end.
+    Also resets the inherited signal handling. The process ignores the signals that a terminal or
+    shell sends to a whole process group, so that only the parent decides the shutdown order.
     """
     failed = _LIBC.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0) != 0
-    if failed or os.getppid() != parent_pid:  # it ended before we asked
+    if failed or os.getppid() != parent_pid:  # the parent exited before the prctl call
         os._exit(1)
     signal.set_wakeup_fd(-1)
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
@@ -48,26 +47,26 @@ def end_with_parent(parent_pid: int) -> None:
 
 
 def name_process(name: str) -> None:
-    """The name that ps and top show."""
+    """Sets the process name that ps and top show."""
     text = f"rucket-{name}"[:_NAME_LENGTH_MAX]
     _LIBC.prctl(_PR_SET_NAME, text.encode(), 0, 0, 0)
 
 
 def close_descriptors_but(kept: Collection[int]) -> None:
-    """Closes all others that this process has.
+    """Closes all file descriptors except those in `kept`.
 
-    Objects that still have one of them must live as long as the process: when they are finalised,
-    the descriptor that they close could be another file's by then.
+    Objects that still refer to a closed descriptor must live until the process exits. If they were
+    finalized, they could close a descriptor that has since been reused for another file.
     """
     for name in os.listdir("/proc/self/fd"):  # noqa: PTH208 -- descriptors, not files
         if int(name) not in kept:
-            with contextlib.suppress(OSError):  # that of the list itself
+            with contextlib.suppress(OSError):  # the descriptor of the listing is already closed
                 os.close(int(name))
 
 
 def forget_variables(prefix: str) -> None:
-    """Takes variables that may hold secrets out of this process's environment, and out of its copy
-    in ``/proc/PID/environ``. Children have them neither.
+    """Removes variables that may contain secrets from the environment, including the copy in
+    ``/proc/PID/environ``. Children do not inherit the variables.
     """
     for name in [name for name in os.environ if name.upper().startswith(prefix)]:
         address = _LIBC.getenv(os.fsencode(name))
@@ -76,11 +75,11 @@ def forget_variables(prefix: str) -> None:
 
 
 def keep_freed_memory() -> None:
-    """Makes glibc keep the buffers of bodies for the next ones, in this process and its children.
+    """Makes glibc keep freed body buffers for reuse, in this process and its children.
 
-    By itself it gives each back to the kernel, which clears its pages again for the next: a tenth
-    of what a large GET costs. Operators who set glibc's own variables know why; other C libraries
-    have no such setting.
+    By default, glibc returns each buffer to the kernel, which must zero the pages again. That
+    accounts for a tenth of the cost of a large GET. Values that the operator sets through glibc's
+    own variables take precedence. Other C libraries have no such setting.
     """
     mallopt = getattr(_LIBC, "mallopt", None)
     if mallopt is None or "glibc.malloc." in os.environ.get("GLIBC_TUNABLES", ""):
@@ -91,7 +90,7 @@ def keep_freed_memory() -> None:
 
 
 def raise_open_files_limit() -> int:
-    """Raises the limit on open files as far as allowed, and returns it. Children inherit it."""
+    """Raises the open file limit to the hard limit and returns it. Children inherit the limit."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     return hard

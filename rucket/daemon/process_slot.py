@@ -1,4 +1,4 @@
-"""A slot for a process: one after the other works there, under the same name."""
+"""A named slot in which the supervisor runs and restarts a child process."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from rucket.daemon.child import ChildOrder
 
 EARLY_S: Final = 10.0
-"""A process that ends sooner than this after its start is not started again at once."""
+"""A process that exits within this time of starting is restarted only after a delay."""
 
 RESTART_PAUSE_S_MIN: Final = 0.1
 RESTART_PAUSE_S_MAX: Final = 5.0
@@ -21,7 +21,7 @@ _DOUBLINGS_MAX: Final = 16
 
 
 def restart_pause_s(early_ends: int) -> float:
-    """The pause after so many early ends in a row."""
+    """Returns the restart delay after `early_ends` consecutive early exits."""
     if early_ends == 0:
         return 0.0
     doublings = min(early_ends - 1, _DOUBLINGS_MAX)
@@ -29,7 +29,7 @@ def restart_pause_s(early_ends: int) -> float:
 
 
 def describe_exit(code: int) -> str:
-    """How a process ended, for people."""
+    """Describes an exit code or signal for a log message."""
     if code < 0:
         try:
             return f"signal {signal.Signals(-code).name}"
@@ -39,16 +39,16 @@ def describe_exit(code: int) -> str:
 
 
 class ProcessSlot:
-    """A slot for a process.
+    """Tracks the current process in a slot and when it may be restarted.
 
     Args:
         held_descriptor: see `ChildProcess`.
 
     Attributes:
-        name: the role, with a number where there are several.
-        was_ever_ready: whether a process here ever became ready.
-        start_at: the earliest moment for the next start, in seconds of the monotonic clock.
-        early_ends: how many processes in a row ended soon after their start.
+        name: the role, followed by a number if the role has several processes.
+        was_ever_ready: whether any process in this slot has become ready.
+        start_at: the earliest time for the next start, in seconds on the monotonic clock.
+        early_ends: the number of consecutive processes that exited soon after starting.
     """
 
     def __init__(self, order: ChildOrder, held_descriptor: int) -> None:
@@ -68,7 +68,7 @@ class ProcessSlot:
         """Starts a process.
 
         Raises:
-            OSError: there are no resources for another one.
+            OSError: the system lacks the resources for another process.
         """
         self._started_at = now
         self.refusal = ""
@@ -76,7 +76,7 @@ class ProcessSlot:
         return self.process
 
     def hear(self) -> bool:
-        """Reads the messages of the process; returns whether it just became ready."""
+        """Reads the process's reports and returns whether it has just become ready."""
         assert self.process is not None, "a process runs"
         became_ready = False
         for line in self.process.read_lines():
@@ -87,12 +87,12 @@ class ProcessSlot:
         return became_ready
 
     def signal(self, number: signal.Signals) -> None:
-        """Signals the process, if there is one."""
+        """Sends a signal to the slot's process, if it has a process."""
         if self.process is not None:
             self.process.send_signal(number)
 
     def leave(self, now: float) -> None:
-        """Notes that the process has ended, and decides when the next one may start."""
+        """Records that the process has exited and schedules the next start."""
         if self.process is not None:
             self.process.close()
         self.process = None
@@ -102,5 +102,5 @@ class ProcessSlot:
 
 
 def ended_well(code: int) -> bool:
-    """Whether a process that was told to end did so: drained, or before it had begun."""
+    """Whether a process obeyed a stop request, either by draining or by dying during startup."""
     return code in {ExitCode.DRAINED, -STOP_SIGNAL, -signal.SIGTERM}

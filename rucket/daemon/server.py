@@ -1,4 +1,4 @@
-"""A whole server, from its settings to its end."""
+"""Runs a complete server, from the startup checks to shutdown."""
 
 from __future__ import annotations
 
@@ -36,28 +36,28 @@ _log = get_logger(__name__)
 def run_server(
     settings: Settings, greet: Callable[[], None], role_modules: Mapping[str, str] = ROLE_MODULES
 ) -> ExitCode:
-    """Runs a server in this process and its children, until it is told to end.
+    """Runs a server in this process and its children until it receives a stop signal.
 
     Args:
         greet: called once, when the server is ready.
-        role_modules: the module that each kind of process runs.
+        role_modules: the module to run for each process role.
 
     Raises:
-        OperatingError: why it can't start, or can't go on.
+        OperatingError: the server cannot start or cannot continue.
     """
     pretty = settings.logging.format == "pretty"
     configure_logging(settings.logging.level, pretty=pretty, process="supervisor")
     settings = check_machine(settings)
     is_first_start = not (settings.storage.data_dir / LOCK_NAME).exists()
-    if is_first_start:  # if it is refused, there isn't even a directory
+    if is_first_start:  # check first, so that a refused start creates no directory
         settings = _check_rest(settings)
     lock_descriptor = prepare_data_directory(settings.storage.data_dir)
     try:
         Reserve(OsDisk(), str(settings.storage.data_dir)).release_for_start()
-        # Others may have had it since it was looked at.
+        # Check again under the lock, because another process may have changed the directory.
         settings = _check_rest(settings)
-        # Writes bind later starts, so none come before this: a refused start leaves the format of a
-        # data directory as it was.
+        # These writes affect later starts, so they come after all checks. A refused start leaves
+        # the format of the data directory unchanged.
         prepare_node_devices(settings.storage)
         list_master_key(settings)
         write_members(settings)
@@ -99,9 +99,7 @@ def _repair_metadata(settings: Settings) -> bool:
 
 
 def _check_rest(settings: Settings) -> Settings:
-    """Looks at all that may be in the way of a start, but for the machine; the same settings with
-    the nodes of the cluster.
-    """
+    """Runs the data and address checks, and returns the settings with the discovered nodes."""
     check_data(settings)
     check_addresses(settings)
     with _ended_by_signals():
@@ -112,8 +110,8 @@ def _check_rest(settings: Settings) -> Settings:
 
 @contextmanager
 def _ended_by_signals() -> Iterator[None]:
-    """Has a signal end this process before it has children. Left alone, the kernel wouldn't, where
-    this is the first process of a container.
+    """Makes SIGTERM and SIGINT exit this process while it has no children. The kernel applies no
+    default signal action to PID 1 of a container.
     """
     numbers = (signal.SIGTERM, signal.SIGINT)
     before = [signal.signal(number, lambda *_: sys.exit(ExitCode.DRAINED)) for number in numbers]

@@ -1,7 +1,7 @@
-"""The end of a server: in order, and in bounded time.
+"""Shuts down the server's processes in order and within a time limit.
 
-Gateways first, for their requests need the node; the node last. Each group has its share of the
-shutdown time-out, so that a request that doesn't end doesn't cost the node its orderly end.
+The gateways stop first, because their requests need the node, and the node stops last. Each role
+has its own share of the shutdown timeout, so a stuck request cannot prevent a clean node shutdown.
 """
 
 from __future__ import annotations
@@ -19,26 +19,26 @@ if TYPE_CHECKING:
     from rucket.ports.clock import Clock
 
 STOP_ORDER: Final = (("gateway", 0.7), ("maintenance", 0.15), ("node", 0.15))
-"""Roles, each with its share of the time-out; a gateway's is a little longer than the requests in
-flight may take (`ServerSettings.gateway_drain_timeout_s`).
+"""The roles in stop order, each with its share of the timeout. The gateways' share is slightly
+longer than the time allowed for requests in flight (`ServerSettings.gateway_drain_timeout_s`).
 """
 
 KILL_WAIT_S: Final = 5.0
-"""A process that SIGKILL doesn't end waits for a device; then it is left to the kernel."""
+"""A process that survives SIGKILL for this long is blocked on a device and is abandoned."""
 
 SAME_WISH_S: Final = 1.0
-"""A signal that comes so soon after the first one is the same wish: ``timeout`` signals the server,
-and then the whole group that it is in.
+"""A second signal within this time is treated as a duplicate. ``timeout`` signals the server and
+then its whole process group.
 """
 
 _log = get_logger(__name__)
 
 
 class Shutdown:
-    """Ends the processes at `slots`; begins when it is made.
+    """Stops the processes in `slots`. The timeout starts when this object is created.
 
     Args:
-        timeout_s: for all together.
+        timeout_s: the total time for all processes.
     """
 
     def __init__(self, slots: Sequence[ProcessSlot], clock: Clock, timeout_s: float) -> None:
@@ -53,14 +53,14 @@ class Shutdown:
 
     @property
     def next_deadline(self) -> float:
-        """When `advance` has to be called at the latest."""
+        """The latest time at which `advance` must be called again."""
         return min(self._stage_ends_at, self._give_up_at)
 
     def advance(self) -> bool:
-        """Goes on as far as can be; to be called when a process has ended or a deadline passed.
+        """Advances the shutdown. Call this whenever a process exits or a deadline passes.
 
         Returns:
-            Whether it is over.
+            Whether the shutdown is complete.
         """
         if not self._living():
             return True
@@ -76,7 +76,7 @@ class Shutdown:
         return False
 
     def hurry(self) -> None:
-        """Kills all processes, after a second signal."""
+        """Kills all processes in response to a second signal."""
         if self._clock.monotonic_s() >= self._may_hurry_at:
             self._kill(self._living())
 

@@ -1,8 +1,8 @@
-"""Start checks: every reason to refuse a start is found before anything is written.
+"""Startup checks, which find every reason to refuse a start before anything is written.
 
-The writes of a start bind later ones: the identity and format of the data directory and its
-devices, the master keys that are needed, the nodes of the cluster. A start that was refused and has
-changed nothing can be tried again with other settings, or by the version before.
+A start records facts that constrain later starts: the identity and format of the data directory and
+its devices, the required master keys, and the cluster's nodes. A refused start changes nothing, so
+it can be retried with different settings or with the previous release.
 """
 
 from __future__ import annotations
@@ -27,13 +27,14 @@ if TYPE_CHECKING:
 
 
 def check_machine(settings: Settings) -> Settings:
-    """Checks the settings that need no data directory, and the place of that directory.
+    """Checks the location of the data directory and the settings that do not depend on its
+    contents.
 
     Returns:
-        The settings, with the keys of `storage.encryption.key_file`.
+        The settings, with the keys loaded from `storage.encryption.key_file`.
 
     Raises:
-        OperatingError: why a server can't start.
+        OperatingError: the server cannot start.
     """
     settings = settings.with_encryption_keys()
     check_tls(settings)
@@ -45,10 +46,10 @@ def check_machine(settings: Settings) -> Settings:
 
 
 def check_data(settings: Settings) -> None:
-    """Looks at the data directory, its devices, and the keys that it needs.
+    """Checks the data directory, its devices and the keys that it needs.
 
     Raises:
-        OperatingError: why a server can't start.
+        OperatingError: the server cannot start.
     """
     check_ownership(settings.storage.data_dir)
     check_node_devices(settings.storage)
@@ -58,13 +59,13 @@ def check_data(settings: Settings) -> None:
 
 
 def check_start(settings: Settings) -> bool:
-    """Looks at all of it, and neither waits for anybody nor needs the data directory for itself.
+    """Runs all checks without waiting for other nodes or locking the data directory.
 
     Returns:
-        Whether a server runs on the data directory; its ports are taken then, and not looked at.
+        Whether a server is running on the data directory. If so, the ports are not checked.
 
     Raises:
-        OperatingError: why a server can't start.
+        OperatingError: the server cannot start.
     """
     settings = check_machine(settings)
     check_data(settings)

@@ -1,19 +1,20 @@
-"""The parent of all processes of a server: starts them, starts them again, ends them in order.
+"""The supervisor, which starts, restarts and stops the processes of a server.
 
 ::
 
     node ──ready──> gateways, maintenance ──all ready──> announced
-                         │ a process ends
-                         ├─ exit code 2 or 3 ──────────> all end, the reason is raised
-                         ├─ five times in a row, where
-                         │  none ever became ready ─> all end, likewise
-                         └─ else: again at once; soon after its start: again after a pause
-    SIGTERM, SIGINT ──> gateways drain ──> maintenance ends ──> node ends   (`Shutdown`)
-                         another signal, later: SIGKILL for all, at once
+                          │ a process exits
+                          ├─ with code 2 or 3 ────────> all stop, and the error is raised
+                          ├─ five times in a row without
+                          │  ever becoming ready ─────> all stop, and the error is raised
+                          └─ otherwise ───────────────> restart (delayed after an early exit)
 
-One thread, one selector, no locks. It does nothing but this, so that nothing makes it fail, and so
-that it can fork its children (`rucket.daemon.process`). If it is killed all the same, the kernel
-kills them (`process_control.end_with_parent`).
+    SIGTERM, SIGINT ──> gateways drain ──> maintenance stops ──> node stops   (`Shutdown`)
+                          a later second signal kills all processes immediately
+
+The supervisor has a single thread, a selector and no locks. It does no other work, which keeps it
+reliable and makes forking safe (`rucket.daemon.process`). If the supervisor is killed, the kernel
+kills its children (`process_control.end_with_parent`).
 """
 
 from __future__ import annotations
@@ -46,21 +47,21 @@ ROLE_MODULES: Final = {
     "gateway": "rucket.daemon.gateway",
     "maintenance": "rucket.daemon.maintenance",
 }
-"""The module that each kind of process runs."""
+"""The module to run for each process role."""
 
 START_ATTEMPTS_MAX: Final = 5
-"""As many times in a row a process may end where none has ever done its work."""
+"""The number of consecutive exits after which a slot that was never ready stops the server."""
 
 _log = get_logger(__name__)
 
 
 class Supervisor:
-    """Runs a server.
+    """Runs the processes of a server.
 
     Args:
-        lock_descriptor: holds the lock on the data directory.
+        lock_descriptor: the descriptor that holds the data directory lock.
         announce: called once, when all processes are ready for the first time.
-        role_modules: the module that each kind of process runs.
+        role_modules: the module to run for each process role.
 
     Attributes:
         was_signalled: whether SIGTERM or SIGINT has arrived. The server must not restart then.
@@ -83,7 +84,7 @@ class Supervisor:
         )
         workers = [("gateway", f"gateway-{number}") for number in range(settings.server.workers)]
         metrics_directory = str(self._metrics_directory or "")
-        row_stamps = RowStamps(mmap.mmap(-1, SIZE_BYTES))  # all forks have it in common
+        row_stamps = RowStamps(mmap.mmap(-1, SIZE_BYTES))  # shared by all forked children
         orders = [
             ChildOrder(role_modules[role], role, name, settings, row_stamps, metrics_directory)
             for role, name in (("node", "node"), *workers, ("maintenance", "maintenance"))
@@ -98,13 +99,13 @@ class Supervisor:
         self.was_signalled = False
 
     def run(self) -> ExitCode:
-        """Runs the server until it is told to end, or can't go on.
+        """Runs the server until it receives a stop signal or fails.
 
         Returns:
-            DRAINED, or OPERATING_ERROR when something had to be killed.
+            DRAINED, or OPERATING_ERROR if a process had to be killed.
 
         Raises:
-            OperatingError: why the server can't go on.
+            OperatingError: the server cannot continue.
         """
         if self._metrics_directory is not None:
             empty_metric_directory(self._metrics_directory)
@@ -126,7 +127,9 @@ class Supervisor:
         return ExitCode.OPERATING_ERROR if self._ended_badly else ExitCode.DRAINED
 
     def _is_over(self) -> bool:
-        """Takes the steps that are due; returns whether the server has ended."""
+        """Starts or stops any processes that are due, and returns whether the server has
+        stopped.
+        """
         if self._shutdown is not None:
             return self._shutdown.advance()
         for slot in self._waiting_slots():
@@ -135,7 +138,7 @@ class Supervisor:
         return False
 
     def _wait_s(self) -> float | None:
-        """How long to sleep at most; None for as long as nothing happens."""
+        """Returns the time until the next deadline, or None if there is no deadline."""
         if self._shutdown is not None:
             deadlines = [self._shutdown.next_deadline]
         else:
@@ -143,7 +146,7 @@ class Supervisor:
         return max(0.0, min(deadlines) - self._clock.monotonic_s()) if deadlines else None
 
     def _waiting_slots(self) -> list[ProcessSlot]:
-        """The slots that need a process, now or after a pause. The first node comes alone."""
+        """Returns the slots that need a process. Other roles wait until the node is first ready."""
         may_start = self._slots if self._node.was_ever_ready else [self._node]
         return [slot for slot in may_start if slot.process is None]
 
@@ -170,7 +173,7 @@ class Supervisor:
                 case signal.SIGHUP:
                     _log.info("ignored SIGHUP: settings are read when the server starts")
                 case _:
-                    pass  # SIGCHLD only wakes us up: one may stand for several children
+                    pass  # SIGCHLD only wakes the loop, and may stand for several children
 
     def _hear(self, slot: ProcessSlot) -> None:
         process = slot.process
@@ -201,7 +204,7 @@ class Supervisor:
             self._ended(slot, code, process.pid)
 
     def _ended(self, slot: ProcessSlot, code: int, pid: int = 0) -> None:
-        """Decides whether an ended process is started again, or ends the server."""
+        """Handles a process exit by scheduling a restart or stopping the server."""
         slot.leave(self._clock.monotonic_s())
         if self._shutdown is not None:
             if not ended_well(code):
@@ -227,15 +230,15 @@ class Supervisor:
             self._shutdown = Shutdown(self._slots, self._clock, timeout_s)
 
     def _kill_all(self) -> None:
-        """When `run` is left, however that comes, nothing is left behind."""
+        """Kills any remaining children, however `run` exits."""
         for slot in self._slots:
             slot.signal(signal.SIGKILL)
 
 
 def _receive_signals(stack: ExitStack) -> socket.socket:
-    """Makes signals readable: handlers do nothing, the numbers arrive in the socket.
+    """Routes signal numbers to a socket, using no-op handlers.
 
-    Afterwards this process ends, and takes no notice of one that was under way.
+    Afterwards the process is about to exit, so signals that are still pending are ignored.
     """
     receiver, sender = socket.socketpair()
     for end in (receiver, sender):

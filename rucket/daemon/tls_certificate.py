@@ -1,7 +1,7 @@
-"""The server's TLS certificate: read at the start, and again when its files change.
+"""Loads the server's TLS certificate at startup and reloads it when its files change.
 
-A renewal writes two files, one after the other. Until they fit each other, the previous pair stays
-in use, and no client is turned away. Open connections keep theirs.
+A renewal writes the certificate and the key separately. The previous pair stays in use until the
+new files match, so no client is rejected. Open connections keep their certificate.
 """
 
 from __future__ import annotations
@@ -28,20 +28,20 @@ _log = get_logger(__name__)
 
 
 def load_certificate(certificate: Path, key: Path) -> ssl.SSLContext:
-    """The TLS context of connections.
+    """Builds the TLS context for client connections.
 
     Args:
         certificate: `server.tls_cert`.
         key: `server.tls_key`.
 
     Raises:
-        ConfigurationError: they can't be used.
+        ConfigurationError: the certificate or the key cannot be loaded.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_alpn_protocols(["http/1.1"])
     try:
-        # Without a password OpenSSL would ask the terminal for that of an encrypted key.
+        # Without a password argument, OpenSSL would prompt on the terminal for an encrypted key.
         context.load_cert_chain(certificate, key, password="")
     except (OSError, ValueError) as error:
         raise ConfigurationError(
@@ -52,13 +52,13 @@ def load_certificate(certificate: Path, key: Path) -> ssl.SSLContext:
 
 
 class RenewedCertificate:
-    """A certificate whose files may change. All calls block.
+    """A certificate that is reloaded when its files change. All methods block.
 
     Attributes:
-        context: of the last pair that could be used.
+        context: the TLS context for the most recent valid certificate and key.
 
     Raises:
-        ConfigurationError: the first one can't be.
+        ConfigurationError: the initial certificate and key cannot be loaded.
     """
 
     def __init__(self, certificate: Path, key: Path) -> None:
@@ -68,7 +68,7 @@ class RenewedCertificate:
         self.context = load_certificate(certificate, key)
 
     def renew(self) -> bool:
-        """Reads the files, if they aren't as they were; returns whether they have another pair."""
+        """Reloads the files if they have changed, and returns whether a new pair was loaded."""
         state = self._look()
         if state == self._state:
             return False
@@ -84,7 +84,9 @@ class RenewedCertificate:
         return True
 
     def _look(self) -> tuple[tuple[int, int, int], ...]:
-        """The state of the files; taken before they are read, so that no change is missed."""
+        """Returns a fingerprint of the files. Take it before reading them, so no change is
+        missed.
+        """
         try:
             found = [file.stat() for file in self._files]
         except OSError:
@@ -95,10 +97,10 @@ class RenewedCertificate:
 async def wait_for_certificate(
     settings: ServerSettings, stop: StopSignal
 ) -> RenewedCertificate | None:
-    """The first certificate of a gateway; None without TLS, or after `stop`.
+    """Waits for a gateway's initial certificate. Returns None without TLS or if `stop` is set.
 
-    The server has started with a usable pair, so a broken one is being renewed. A gateway that
-    ended over it a few times would end the server, and its node with it.
+    The server started with a valid pair, so an invalid pair means that a renewal is in progress. If
+    the gateway exited instead of waiting, repeated exits would stop the whole server.
     """
     certificate, key = settings.tls_cert, settings.tls_key
     if certificate is None or key is None:
@@ -120,7 +122,7 @@ async def wait_for_certificate(
 async def renew_certificate(
     certificate: RenewedCertificate, server: HttpServer, tasks: Tasks
 ) -> NoReturn:
-    """Has a server show the newest certificate, for ever."""
+    """Keeps the server's certificate up to date until cancelled."""
     while True:
         await tasks.sleep(LOOK_INTERVAL_S)
         if await tasks.run_blocking(certificate.renew):

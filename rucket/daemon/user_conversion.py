@@ -29,7 +29,7 @@ _logger = logging.getLogger(__name__)
 async def finish_user_conversion(
     tasks: Tasks, store: Store, index: IndexReader, random: Random, leads: Callable[[], bool]
 ) -> None:
-    """Commits batches while this node leads. Returns once all users are converted."""
+    """Commits conversion batches while this node is the leader, until all users are converted."""
     while True:
         with index.snapshot() as snapshot:
             has_started, has_work = has_entities(snapshot), has_users_to_convert(snapshot)

@@ -1,4 +1,4 @@
-"""The version of this Rucket."""
+"""The installed Rucket version."""
 
 from importlib.metadata import version
 

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 LOCK_NAME: Final = "LOCK"
 
-# A server that was killed is gone in an instant, unless its disk holds it.
+# A killed server exits immediately unless it is blocked on its disk.
 _PREDECESSOR_WAIT_S: Final = 5.0
 _POLL_INTERVAL_S: Final = 0.05
 
@@ -40,13 +40,13 @@ _log = get_logger(__name__)
 
 
 def prepare_data_directory(path: Path) -> int:
-    """Makes the data directory where it is missing, and takes the lock on it.
+    """Creates the data directory if necessary and locks it.
 
     Returns:
         The descriptor that holds the lock.
 
     Raises:
-        DataDirectoryError: it can't be used, or another server uses it.
+        DataDirectoryError: the directory is unusable, or another server is using it.
     """
     try:
         OsDisk().make_directory(str(path))
@@ -64,10 +64,10 @@ def prepare_data_directory(path: Path) -> int:
 
 
 def check_place(path: Path) -> None:
-    """Finds out whether the data directory is one, or could be made. Makes nothing.
+    """Checks that the data directory exists or could be created, without creating it.
 
     Raises:
-        DataDirectoryError: it can't be used.
+        DataDirectoryError: the directory is unusable.
     """
     nearest = path
     while not os.path.lexists(nearest):
@@ -80,13 +80,14 @@ def check_place(path: Path) -> None:
 
 
 def check_mounts(data_dir: Path, devices: Sequence[str]) -> None:
-    """Finds out whether the data directory, and devices that are new to it, are on the file systems
-    that the machine declares for them. A known device that isn't mounted is lost, or forgotten,
-    which is no reason not to serve the others' blobs.
+    """Checks that the declared file systems of the data directory and any new devices are mounted.
+
+    A known device that is not mounted is lost or forgotten. That does not prevent the server from
+    serving the blobs on other devices.
 
     Raises:
-        DataDirectoryError: one isn't mounted, or the data directory can't be used.
-        CorruptionError, UnknownFormatError: the list of devices isn't what was written.
+        DataDirectoryError: a file system is not mounted, or the data directory is unusable.
+        CorruptionError, UnknownFormatError: the device registry cannot be read.
     """
     disk = OsDisk()
     directory = DataDirectory(str(data_dir), disk)
@@ -106,7 +107,7 @@ def check_mounts(data_dir: Path, devices: Sequence[str]) -> None:
 
 
 def is_in_use(path: Path) -> bool:
-    """Whether a server holds the lock on a data directory. Makes nothing."""
+    """Whether a server holds the lock on a data directory. Creates no files."""
     try:
         descriptor = os.open(path / LOCK_NAME, os.O_RDONLY | os.O_CLOEXEC)
     except OSError:
@@ -122,11 +123,11 @@ def is_in_use(path: Path) -> bool:
 
 
 def check_ownership(data_dir: Path) -> None:
-    """Finds out whether this user may write log and index: commands that root ran on a stopped
-    server leave files that only root may, and no write would succeed.
+    """Checks that this user can write the log and the index. Running an offline command as root can
+    leave files that only root can write.
 
     Raises:
-        DataDirectoryError: it may not.
+        DataDirectoryError: the user lacks write access.
     """
     log, index = data_dir / "wal", data_dir / "index"
     for path in (log, *sorted(log.glob("*.wal"))[-1:], index, *index.glob("*.db*")):
@@ -168,7 +169,7 @@ def _lock(descriptor: int, path: Path) -> None:
 
 
 def _is_alive(pid_text: str) -> bool:
-    """Whether a process holds that id; a zombie has given its files back."""
+    """Whether a process with this PID is running. A zombie has already released its files."""
     try:
         with open(f"/proc/{int(pid_text)}/stat", "rb") as file:  # noqa: PTH123 -- not a real file
             return file.read().rpartition(b")")[2].split()[0] != b"Z"

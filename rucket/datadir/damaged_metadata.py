@@ -1,16 +1,17 @@
-"""Damaged index or log of a cluster's node: the index is built again from the log, and a damaged
-log is filled by other nodes.
+"""Sets aside the corrupt index or log of a cluster node so that it can be replaced.
+
+A corrupt index is rebuilt from the log, and a corrupt log is restored from peers.
 
 ::
 
-    node process   can't read them ─> a source to make them again is there
-                                      (`rucket.daemon.metadata_recovery`)
-                                   ─> state/damage.json; the server ends its processes
-    server         the index, or log and checkpoints as well ──> damaged-*/ ─> it starts them again
+    node process   cannot read the metadata ─> confirms that a replacement is available
+                                               (`rucket.daemon.metadata_recovery`)
+                                            ─> writes state/damage.json, and all processes stop
+    server         moves the index, or also the log and checkpoints, to damaged-*/ and restarts
 
-Nothing is set aside before there is something to take its place: where a majority is damaged at
-once, each waits as it is, and its remains can still be repaired. A server on its own is refused,
-with the commands that repair it.
+Nothing is set aside until a replacement is available. If a majority of nodes is damaged at once,
+each node waits unchanged, so its remaining data can still be repaired. A standalone server refuses
+to start and prints the repair commands.
 """
 
 from __future__ import annotations
@@ -39,15 +40,15 @@ _logger = logging.getLogger(__name__)
 
 
 class DamagedMetadataError(CorruptionError):
-    """The log of commands or the index of a node can't be opened."""
+    """The write-ahead log or the index of a node cannot be opened."""
 
 
 @contextmanager
 def finding_damage(*, is_member: bool) -> Iterator[None]:
-    """Wraps the opening of log and index.
+    """Classifies corruption found while opening the log and the index.
 
     Raises:
-        DamagedMetadataError: a node of a cluster can't open them.
+        DamagedMetadataError: the log or the index of a cluster node is corrupt.
     """
     try:
         yield
@@ -59,11 +60,11 @@ def finding_damage(*, is_member: bool) -> Iterator[None]:
 
 @contextmanager
 def finding_damaged_index(path: str, *, is_member: bool) -> Iterator[None]:
-    """Wraps the work of a node that has opened both. Damage in answers of other nodes is no reason
-    to set anything aside.
+    """Classifies index corruption found while the node is running. Corrupt responses from peers are
+    not a reason to set anything aside.
 
     Raises:
-        DamagedMetadataError: a node of a cluster can't read its index.
+        DamagedMetadataError: the index of a cluster node is corrupt.
     """
     try:
         yield
@@ -74,7 +75,7 @@ def finding_damaged_index(path: str, *, is_member: bool) -> Iterator[None]:
 
 
 def set_aside_before(directory: DataDirectory, disk: Disk) -> dict[str, list[str]]:
-    """The directories with earlier damage, and the parts of the data directory in them."""
+    """Returns each existing ``damaged-*`` directory with the names of its entries."""
     places = [
         posixpath.join(directory.root, name)
         for name in disk.list_directory(directory.root)
@@ -99,11 +100,11 @@ _FORMAT: Final = DocumentFormat[tuple[str, bool]](
 
 
 def note_damage(directory: DataDirectory, disk: Disk, *, has_log: bool) -> None:
-    """Has the server set the index aside once its processes have ended, and all else with it where
-    the log is damaged, too.
+    """Requests that the server set the index aside after its processes exit. With `has_log`, the
+    log and checkpoints are set aside as well.
 
     Raises:
-        StorageFullError, DeviceError: it can't be written.
+        StorageFullError, DeviceError: the request cannot be written.
     """
     disk.make_directory(posixpath.dirname(directory.damage_note))
     place = f"{_PREFIX}{SystemRandom().token_bytes(4).hex()}"
@@ -111,14 +112,14 @@ def note_damage(directory: DataDirectory, disk: Disk, *, has_log: bool) -> None:
 
 
 def set_damage_aside(directory: DataDirectory, disk: Disk) -> bool:
-    """Moves the metadata away that a node process has found damaged, if one has. After a crash the
-    next call finishes it.
+    """Moves aside the metadata that the node process has reported as corrupt, if any. After a
+    crash, the next call completes the move.
 
     Returns:
-        Whether there was anything to do.
+        Whether any damage had been reported.
 
     Raises:
-        OperatingError: the disk refuses.
+        OperatingError: a disk operation failed.
     """
     try:
         place, has_log = _FORMAT.read(disk, directory.damage_note)

@@ -1,32 +1,32 @@
-"""The data directory: the paths in it, and its identity.
+"""The layout and identity of the data directory.
 
 ::
 
-    LOCK                 held by the supervisor of the one server that uses it
-    rucket.json          format_version, node id, when it was made, and a check of these
-    keys/sealing.key     32 bytes that secrets are encrypted under, if the configuration has none
-    keys/encryption.json master keys that objects may be encrypted under, by id
-    wal/                 the log
-    wal-repaired/        a new log, while `rucket repair log` makes it
-    wal-replaced/        old segments that this command has moved away
-    consensus/           the node's journal: its promises to the cluster
-    consensus.json       the last known state of other nodes' journals
-    consensus-damaged-*/ damaged or incomplete journals
-    damaged-*/           damaged metadata, before other nodes filled it again
-    seed/                another node's checkpoint, with which this one is about to begin
+    LOCK                 locked by the supervisor of the server that uses the directory
+    rucket.json          format_version, node ID, creation time and a checksum
+    keys/sealing.key     the 32-byte key that encrypts secrets, unless one is configured
+    keys/encryption.json the IDs of the master keys that objects may be encrypted under
+    wal/                 the write-ahead log
+    wal-repaired/        a new log that `rucket repair log` is writing
+    wal-replaced/        old segments that a repair has moved aside
+    consensus/           the node's Raft log and vote
+    consensus.json       the last known state of the other nodes' Raft logs
+    consensus-damaged-*/ corrupt or incomplete Raft logs
+    damaged-*/           corrupt metadata that was set aside and replaced
+    seed/                a snapshot from another node that is about to be installed
     index/index.db       the index
-    checkpoints/         all rows of the index at two positions of the log
-    devices.json         the devices that the bytes of objects are on
-    blobs/               device 0: the bytes of objects
-    quarantine/          damaged blobs, moved out of the way, each with a report
-    state/scrub.json     how far the scrubber has come
-    state/members.json   the nodes of a cluster that found each other
-    state/damage.json    damaged metadata that is about to be set aside
-    state/index-repair.json  the progress of an automatic repair of the index
-    state/cursors/       how far consumers of the log have come
-    state/access-logs/   access logs of buckets that haven't been delivered yet
-    state/garbage.lock   locked by backups, so that no blob goes meanwhile
-    run/                 sockets and metrics of the running server; emptied at every start
+    checkpoints/         all index rows at two positions of the log
+    devices.json         the registry of blob devices
+    blobs/               device 0, which stores object data
+    quarantine/          corrupt blobs, each with a report
+    state/scrub.json     the scrubber's position
+    state/members.json   the cluster nodes found by discovery
+    state/damage.json    a request to set aside corrupt metadata
+    state/index-repair.json  the progress of an automatic index repair
+    state/cursors/       the positions of log consumers
+    state/access-logs/   undelivered bucket access logs
+    state/garbage.lock   locked by backups to suspend garbage collection
+    run/                 sockets and metrics of the running server, cleared on every start
 """
 
 from __future__ import annotations
@@ -59,8 +59,10 @@ if TYPE_CHECKING:
     from rucket.ports.random import Random
 
 DATA_DIRECTORY_FORMAT_VERSION = NEWEST
-"""That of the newest cluster version. A start brings the directory up to it, unless upgrades are
-finished by hand; earlier Ruckets refuse it from then on. 1: the first release.
+"""The format of the newest cluster version. Version 1 is the first release.
+
+Startup upgrades the directory to this format unless upgrades are finalized manually. Earlier
+releases refuse an upgraded directory.
 """
 _KNOWN_FORMAT_VERSIONS = range(1, DATA_DIRECTORY_FORMAT_VERSION + 1)
 SEALING_KEY_SIZE_BYTES = 32
@@ -77,8 +79,8 @@ class NodeIdentity:
     """The content of ``rucket.json``.
 
     Attributes:
-        made_for: the newest cluster version of the release that made the directory, where that
-            didn't bring it up to its own format at once; else 0.
+        made_for: the newest cluster version of the release that created the directory, if that
+            release did not use its own format immediately. Otherwise 0.
     """
 
     format_version: int
@@ -88,8 +90,8 @@ class NodeIdentity:
 
     @property
     def announced_version(self) -> int:
-        """The newest cluster version that may be in force as far as this node is concerned: no
-        newer one than its format while the release before may still be used again.
+        """The newest cluster version that this node allows. While a rollback to the previous
+        release is possible, this is no newer than the directory's format.
         """
         is_held = max(self.format_version, self.made_for) < NEWEST
         return self.format_version if is_held else NEWEST
@@ -103,7 +105,7 @@ def _encode(identity: NodeIdentity) -> bytes:
 
 
 class DataDirectory:
-    """Paths below `root`, and the two small files that are made once."""
+    """The paths under `root`, and access to the identity and sealing key files."""
 
     def __init__(self, root: str, disk: Disk) -> None:
         self._disk = disk
@@ -138,13 +140,13 @@ class DataDirectory:
         self._sealing_key = posixpath.join(root, "keys", "sealing.key")
 
     def check(self) -> NodeIdentity | None:
-        """Finds out whether `prepare` would refuse the directory. Writes nothing.
+        """Runs the checks of `prepare` without writing anything.
 
         Returns:
-            Its identity; None if it is new.
+            The directory's identity, or None if the directory is new.
 
         Raises:
-            DataDirectoryError, CorruptionError, UnknownFormatError: as `prepare`.
+            DataDirectoryError, CorruptionError, UnknownFormatError: see `prepare`.
         """
         try:
             names = self._disk.list_directory(self.root)
@@ -160,15 +162,15 @@ class DataDirectory:
     def prepare(
         self, clock: Clock, random: Random, *, finishes_upgrades: bool = True
     ) -> NodeIdentity:
-        """Makes missing parts, brings the directory to today's format, and returns its identity.
+        """Creates missing parts, upgrades the directory's format and returns its identity.
 
         Args:
-            finishes_upgrades: else the format stays as it is, for `raise_format`.
+            finishes_upgrades: if false, the format is unchanged until `raise_format` is called.
 
         Raises:
-            DataDirectoryError: it has data but no identity: it isn't ours, or is damaged; or a
-                repair of its log was interrupted.
-            UnknownFormatError: a newer Rucket made it.
+            DataDirectoryError: the directory has data but no identity, so it is foreign or damaged,
+                or a log repair was interrupted.
+            UnknownFormatError: a newer release wrote the directory.
         """
         found = self.check()
         for path in (self._identity, self._sealing_key, self.index, self.node_socket):
@@ -176,7 +178,7 @@ class DataDirectory:
         if found is not None:
             self._keep_name(self._identity)
         else:
-            # The node may join a cluster that goes back to the release before.
+            # The node may join a cluster that is later rolled back to the previous release.
             format_version, made_for = (NEWEST, 0) if finishes_upgrades else (OLDEST, NEWEST)
             node_id = random.token_bytes(8).hex()
             identity = NodeIdentity(format_version, node_id, clock.wall_ms(), made_for)
@@ -184,8 +186,8 @@ class DataDirectory:
         return self.raise_format(NEWEST if finishes_upgrades else OLDEST)
 
     def raise_format(self, format_version: int) -> NodeIdentity:
-        """Brings the directory to a format, unless it has a later one; returns its identity. To be
-        called before anything is stored that earlier Ruckets don't know. Durable on return.
+        """Durably upgrades the directory to at least `format_version` and returns its identity.
+        Call this before storing anything that earlier releases cannot read.
         """
         identity = self.read_identity()
         if identity.format_version >= format_version:
@@ -205,25 +207,25 @@ class DataDirectory:
         return identity
 
     def check_writable(self) -> None:
-        """Tries whether the log could be written. Leaves nothing behind.
+        """Tests whether the log directory is writable, without leaving a file behind.
 
         Raises:
-            DeviceError: its disk refuses, or isn't there.
+            DeviceError: the disk rejects writes or is missing.
         """
         try:
             self._disk.create_unnamed(self.log).close()
         except FileNotFoundError as error:
             raise DeviceError(f"{self.log} is missing: is its disk mounted?") from error
         except StorageFullError:
-            pass  # the node says so itself
+            pass  # the node process reports a full disk
 
     def read_identity(self) -> NodeIdentity:
-        """The identity that `prepare` wrote.
+        """Reads the identity that `prepare` wrote.
 
         Raises:
-            FileNotFoundError: it hasn't been prepared yet.
-            CorruptionError: it isn't what was written.
-            UnknownFormatError: a newer Rucket made it.
+            FileNotFoundError: the directory has not been prepared.
+            CorruptionError: the identity file is corrupt.
+            UnknownFormatError: a newer release wrote the directory.
         """
         text = read_small_file(self._disk, self._identity)
         try:
@@ -239,23 +241,23 @@ class DataDirectory:
             raise CorruptionError(self._identity, "it isn't what was written") from error
 
     def check_sealing_key(self, shared: bytes | None) -> None:
-        """Finds out whether `make_sealing_key` would refuse `shared`. Writes nothing.
+        """Runs the checks of `make_sealing_key` without writing anything.
 
         Raises:
-            ConfigurationError, CorruptionError: as `make_sealing_key`.
+            ConfigurationError, CorruptionError: see `make_sealing_key`.
         """
         with suppress(FileNotFoundError):
             self._refuse_other_key(self.read_sealing_key(), shared)
 
     def make_sealing_key(self, random: Random, shared: bytes | None = None) -> bytes:
-        """The sealing key of this directory, made if it is missing.
+        """Returns the directory's sealing key, creating it if necessary.
 
         Args:
-            shared: the one that all nodes of its cluster have, if it belongs to one.
+            shared: the key that all nodes share, if this node is in a cluster.
 
         Raises:
-            ConfigurationError: it has another key than the others.
-            CorruptionError: the file has another size.
+            ConfigurationError: the stored key differs from the cluster's key.
+            CorruptionError: the key file has the wrong size.
         """
         try:
             key = self.read_sealing_key()
@@ -278,11 +280,11 @@ class DataDirectory:
             )
 
     def read_sealing_key(self) -> bytes:
-        """The sealing key of this directory.
+        """Reads the directory's sealing key.
 
         Raises:
-            FileNotFoundError: it hasn't been made yet.
-            CorruptionError: the file has another size.
+            FileNotFoundError: the key has not been created.
+            CorruptionError: the key file has the wrong size.
         """
         key = read_small_file(self._disk, self._sealing_key)
         if len(key) != SEALING_KEY_SIZE_BYTES:
@@ -305,7 +307,9 @@ class DataDirectory:
                 )
 
     def _keep_name(self, path: str) -> None:
-        """Makes the name of a file durable before it is used: its maker may have been killed in
-        between, and a power cut would take the name away, and all that relies on the file with it.
+        """Syncs a file's directory entry before the file is relied on.
+
+        The process that created the file may have been killed before the sync. A power failure
+        would then lose the file and everything that depends on it.
         """
         self._disk.sync_directory(posixpath.dirname(path))

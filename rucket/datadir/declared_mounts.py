@@ -1,14 +1,14 @@
-"""Mounts that the machine declares, and whether they are there.
+"""Checks that the mounts declared in fstab and systemd units are present.
 
 ::
 
     /etc/fstab, NAME.mount ──> declared ──┐
-                                          ├──> a path that would be written beneath a mount point
+                                          ├──> paths under a missing mount
     /proc/self/mountinfo ────> mounted ───┘
 
-A disk that isn't mounted leaves an empty directory, and writes to it fill the disk below. A
-``noauto`` entry is mounted by hand, unless systemd mounts it when it is needed
-(``x-systemd.automount``). Source: fstab(5), systemd.mount(5).
+An unmounted disk leaves an empty directory, and writes to that directory fill the parent file
+system. A ``noauto`` entry is ignored because it is mounted manually, unless systemd mounts it on
+demand (``x-systemd.automount``). Source: fstab(5), systemd.mount(5).
 """
 
 from __future__ import annotations
@@ -39,10 +39,10 @@ _AUTOMOUNT: Final = "autofs"
 
 @dataclass(frozen=True, slots=True)
 class DeclaredMount:
-    """A mount that there shall be.
+    """A mount that the system configuration declares.
 
     Attributes:
-        bound: the directory that is mounted there once more; empty for a file system.
+        bound: the source directory of a bind mount. Empty for other mounts.
     """
 
     path: str
@@ -52,7 +52,7 @@ class DeclaredMount:
 
 
 def declared_by_fstab(text: str) -> Iterator[DeclaredMount]:
-    """The mounts of fstab, at the start or when they are needed."""
+    """Yields the fstab entries that are mounted at boot or on demand."""
     for line in text.split("\n"):
         source, path, kind, options, *_ = (*line.replace("\t", " ").split(), "", "", "", "")
         path = _unescaped(path)
@@ -64,7 +64,7 @@ def declared_by_fstab(text: str) -> Iterator[DeclaredMount]:
 
 
 def declared_by_unit(file: str, text: str) -> DeclaredMount | None:
-    """The mount of a systemd unit; None for one that is masked."""
+    """Parses a systemd mount unit. Returns None for a masked unit."""
     section, said = "", {"Where": "", "What": "", "Options": ""}
     for line in map(str.strip, text.split("\n")):
         if line.startswith("["):
@@ -80,9 +80,10 @@ def declared_by_unit(file: str, text: str) -> DeclaredMount | None:
 
 
 def mount_points(text: str) -> set[str]:
-    """Mount points that show another directory than the path has without them. Mounts that wait
-    until they are needed don't count; nor does a directory that is bound onto itself, as systemd
-    does with those that a service may write.
+    """Returns the mount points in mountinfo that change the directory visible at their path.
+
+    This excludes pending automounts and directories that are bind-mounted onto themselves, which
+    systemd does for the writable paths of a service.
     """
     entries = [line.split(" ") for line in text.split("\n") if line]
     mounts = {
@@ -104,24 +105,24 @@ def mount_points(text: str) -> set[str]:
 
 
 def mount_point_of(disk: Disk, path: str, resolve: Callable[[str], str]) -> str:
-    """The mount point of the file system that has a path, or would have it."""
+    """Returns the mount point of the file system that contains, or would contain, `path`."""
     mounted = mount_points(_read(disk, MOUNTED))
     return next((each for each in _and_above(resolve(path)) if each in mounted), "/")
 
 
 def missing_mount(disk: Disk, path: str, resolve: Callable[[str], str]) -> DeclaredMount | None:
-    """The mount that `path` is to be on, if that isn't there.
+    """Returns the declared mount for `path` if it is not mounted, and None otherwise.
 
     Args:
-        path: to be written; it needn't be there.
-        resolve: follows the links in a path.
+        path: the path to be written, which need not exist.
+        resolve: resolves the symbolic links in a path.
     """
     declared = list(_declared(disk))
     seen: set[str] = set()
     while path not in seen:  # a directory may be bound onto itself
         seen.add(path)
         above = set(_and_above(resolve(path)))
-        # Others aren't resolved: one may be on a server that doesn't answer.
+        # Do not resolve unrelated mounts, which could be on an unresponsive server.
         near = above.union(_and_above(path))
         points = {resolve(each.path): each for each in declared if each.path in near}
         if not points:
@@ -129,7 +130,7 @@ def missing_mount(disk: Disk, path: str, resolve: Callable[[str], str]) -> Decla
         point = max(points, key=len)
         nearest = points[point]
         with suppress(FileNotFoundError, DeviceError):
-            disk.list_directory(point)  # mounts it, if that happens when it is needed
+            disk.list_directory(point)  # triggers an automount
         mounted = mount_points(_read(disk, MOUNTED))
         is_there = any(each in mounted and len(each) >= len(point) for each in above)
         is_same = bool(nearest.bound) and resolve(nearest.bound) == point
@@ -145,10 +146,10 @@ def missing_mount(disk: Disk, path: str, resolve: Callable[[str], str]) -> Decla
 def refuse_missing_mount(
     disk: Disk, setting: str, path: str, resolve: Callable[[str], str]
 ) -> None:
-    """Returns if `path` is on the file system that is declared for it, or on none in particular.
+    """Checks that the file system declared for `path`, if any, is mounted.
 
     Raises:
-        DataDirectoryError: it isn't mounted.
+        DataDirectoryError: the file system is not mounted.
     """
     missing = missing_mount(disk, path, resolve)
     if missing is not None:
@@ -160,7 +161,7 @@ def refuse_missing_mount(
 
 
 def _unescaped(field: str) -> str:
-    """A path as it is: blanks are written in octal, since they end a field."""
+    """Decodes the octal escapes that represent whitespace in a path field."""
     raw = field.encode(errors="surrogateescape")
     raw = _ESCAPE.sub(lambda found: bytes([int(found[1], 8) & 0xFF]), raw)
     return raw.decode(errors="surrogateescape")
@@ -178,7 +179,7 @@ def _and_above(path: str) -> Iterator[str]:
     while path != "/":
         yield path
         path = posixpath.dirname(path)
-    # The root is always mounted, and says nothing about what is below it.
+    # Skip the root, which is always mounted and proves nothing about the paths under it.
 
 
 def _declared(disk: Disk) -> Iterator[DeclaredMount]:
@@ -194,7 +195,7 @@ def _declared(disk: Disk) -> Iterator[DeclaredMount]:
 
 
 def _read(disk: Disk, path: str) -> str:
-    """The text of a file; none if it can't be read. Those of /proc say no size."""
+    """Reads a file to its end, because /proc files report no size. Returns "" on failure."""
     content = b""
     with suppress(FileNotFoundError, DeviceError), closing(disk.open(path)) as file:
         while len(content) < _SIZE_BYTES_MAX and (

@@ -1,4 +1,4 @@
-"""Raises the format of the data directory together with the cluster version."""
+"""Upgrades the format of the data directory when the cluster version increases."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ if TYPE_CHECKING:
 
 
 class FormatRaiser:
-    """Looks at the cluster version before rows are committed, so that earlier releases refuse the
-    directory before it has anything that they don't know.
+    """Checks the cluster version before rows are committed, so that earlier releases refuse the
+    directory before it contains data that they cannot read.
     """
 
     def __init__(self, directory: DataDirectory) -> None:
@@ -21,16 +21,16 @@ class FormatRaiser:
         self._format_version = directory.read_identity().format_version
 
     def check(self, rows: Snapshot) -> None:
-        """Looks at the index before the log is applied.
+        """Checks the index before the log is replayed.
 
         Raises:
-            UnknownFormatError: a newer release's rules made it.
+            UnknownFormatError: the index has a cluster version from a newer release.
         """
         require_known(cluster_version(rows), self._directory.index)
         self.follow(rows)
 
     def follow(self, rows: Snapshot) -> None:
-        """Raises the format if `rows`, which aren't committed yet, need it."""
+        """Upgrades the format if the uncommitted `rows` require it."""
         if self._format_version < NEWEST:
             version = cluster_version(rows)
             if version > self._format_version:

@@ -1,7 +1,7 @@
-"""The garbage gate: nothing is removed while a backup copies blobs.
+"""A lock that suspends garbage collection while a backup copies blobs.
 
-A flock(2) on a file: shared by backups, exclusive for each batch of garbage. The kernel drops it
-when a process dies, so that a backup that was killed holds nothing.
+Backups take a shared flock(2) on a file, and each garbage collection batch takes an exclusive lock.
+The kernel releases the lock when a process dies, so a killed backup blocks nothing.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ LOCK: Final = "LOCK"
 
 
 class GarbageGate:
-    """The gate of a data directory.
+    """The garbage collection lock of a data directory.
 
     Args:
-        path: of the file, made where it is missing.
+        path: the lock file, which is created if necessary.
 
     Raises:
-        DeviceError: by both methods, for a file that is missing on a disk that refuses writes.
-        StorageFullError: by both methods, where there is no room for it.
+        DeviceError: from either method, if the file is missing and the disk rejects writes.
+        StorageFullError: from either method, if there is no space to create the file.
     """
 
     def __init__(self, path: str) -> None:
@@ -39,7 +39,7 @@ class GarbageGate:
 
     @contextmanager
     def closed(self) -> Iterator[None]:
-        """No garbage is removed meanwhile. Waits for a batch that is being removed."""
+        """Suspends garbage collection inside the context. Waits for a running batch to finish."""
         descriptor = self._open()
         try:
             fcntl.flock(descriptor, fcntl.LOCK_SH)
@@ -49,7 +49,7 @@ class GarbageGate:
 
     @contextmanager
     def passed(self) -> Iterator[bool]:
-        """Yields whether garbage may be removed meanwhile."""
+        """Yields whether garbage may be deleted inside the context."""
         descriptor = self._open()
         try:
             try:
@@ -62,7 +62,7 @@ class GarbageGate:
             os.close(descriptor)
 
     def _open(self) -> int:
-        # For reading, which is enough for a lock and goes on when the disk is read-only.
+        # Read access is enough for flock, and still works when the disk is read-only.
         flags = os.O_RDONLY | os.O_CREAT | os.O_CLOEXEC
         with device_errors(self._path):
             try:
@@ -74,10 +74,10 @@ class GarbageGate:
 
 @contextmanager
 def locked_for_backup(directory: str, taken: OperatingError) -> Iterator[None]:
-    """Holds the lock on a directory that one backup uses at a time.
+    """Locks a directory that only a single backup may use at a time.
 
     Raises:
-        OperatingError: `taken`, where another process has it.
+        OperatingError: the error `taken`, if another process holds the lock.
     """
     flags = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC
     with device_errors(directory):

@@ -1,14 +1,15 @@
-"""``keys/encryption.json``: which master keys the objects of a data directory may be encrypted
-under, so that a server without them is refused at its start and not at some GET.
+"""``keys/encryption.json``, the registry of master keys that stored objects may need.
+
+The registry lets a server with a missing key fail at startup instead of during a GET.
 
 ::
 
     {"format_version": 1, "check": CRC32C of the JSON of "keys",
      "keys": [{"id": 16 hexadecimal digits, "since_ms": …}, …]}
 
-A key's id follows from the key and tells nothing of it. A key is listed, durably, before anything
-is encrypted under it, and taken off the list when maintenance has seen that nothing is any more.
-The file is replaced as a whole; a crash leaves the one or the other.
+A key ID is derived from the key and reveals nothing about it. A key is registered durably before
+anything is encrypted under it. Maintenance unregisters a key after confirming that it is unused.
+The file is replaced atomically.
 """
 
 from __future__ import annotations
@@ -35,8 +36,8 @@ class RegisteredKey:
     """A master key that objects may be encrypted under.
 
     Attributes:
-        id: of the key, hexadecimal digits.
-        since_ms: when it was listed, milliseconds since the Unix epoch.
+        id: the key ID in hexadecimal.
+        since_ms: the time of registration, in milliseconds since the Unix epoch.
     """
 
     id: str
@@ -55,16 +56,16 @@ _FORMAT: Final = DocumentFormat[tuple[RegisteredKey, ...]](
 
 
 def encode_register(keys: Sequence[RegisteredKey]) -> bytes:
-    """The content of the file."""
+    """Encodes the content of the registry file."""
     return _FORMAT.encode(tuple(keys))
 
 
 def decode_register(text: bytes, name: str) -> tuple[RegisteredKey, ...]:
-    """The keys that `encode_register` made `text` of.
+    """Decodes the output of `encode_register`.
 
     Raises:
-        CorruptionError: it isn't what was written.
-        UnknownFormatError: a newer Rucket wrote it.
+        CorruptionError: the file is corrupt.
+        UnknownFormatError: a newer release wrote the file.
     """
     keys = _FORMAT.decode(text, name)
     if any(len(bytes.fromhex(key.id)) * 2 != _ID_LENGTH for key in keys):
@@ -73,18 +74,18 @@ def decode_register(text: bytes, name: str) -> tuple[RegisteredKey, ...]:
 
 
 class KeyRegister:
-    """The file. All calls block."""
+    """Reads and updates the key registry file. All methods block."""
 
     def __init__(self, disk: Disk, path: str) -> None:
         self._disk = disk
         self._path = path
 
     def read(self) -> tuple[RegisteredKey, ...]:
-        """The keys that are listed; none where there is no file.
+        """Returns the registered keys. A missing file counts as an empty registry.
 
         Raises:
-            CorruptionError, UnknownFormatError: as `decode_register`.
-            DeviceError: it can't be read.
+            CorruptionError, UnknownFormatError: see `decode_register`.
+            DeviceError: the file cannot be read.
         """
         try:
             return decode_register(read_small_file(self._disk, self._path), self._path)
@@ -92,11 +93,11 @@ class KeyRegister:
             return ()
 
     def check(self, ring: KeyRing | None) -> None:
-        """Returns if every key that is needed is there.
+        """Checks that every registered key is in `ring`.
 
         Raises:
-            ConfigurationError: one isn't.
-            CorruptionError, UnknownFormatError, DeviceError: as `read`.
+            ConfigurationError: a registered key is not configured.
+            CorruptionError, UnknownFormatError, DeviceError: see `read`.
         """
         configured = [] if ring is None else [key_id.hex() for key_id in ring.key_ids]
         missing = [key.id for key in self.read() if key.id not in configured]
@@ -110,21 +111,22 @@ class KeyRegister:
             )
 
     def add(self, key_id: bytes, now_ms: int) -> None:
-        """Lists a key. Durable when this returns.
+        """Registers a key. The change is durable on return.
 
         Raises:
-            StorageFullError, DeviceError: it can't be written; the old list stays.
-            CorruptionError, UnknownFormatError: as `read`.
+            StorageFullError, DeviceError: the file cannot be written and is unchanged.
+            CorruptionError, UnknownFormatError: see `read`.
         """
         keys = self.read()
         if key_id.hex() not in [key.id for key in keys]:
             self._write([*keys, RegisteredKey(key_id.hex(), now_ms)])
         else:
-            # The process that listed it may have been killed before the name was durable.
+            # The process that registered the key may have been killed before it synced the
+            # directory.
             self._disk.sync_directory(posixpath.dirname(self._path))
 
     def remove(self, key_ids: Collection[bytes]) -> None:
-        """Takes keys off the list. Durable when this returns; raises as `add`."""
+        """Unregisters keys. The change is durable on return. Raises the same errors as `add`."""
         gone = {key_id.hex() for key_id in key_ids}
         self._write([key for key in self.read() if key.id not in gone])
 

@@ -1,13 +1,12 @@
-"""``state/members.json``: the nodes that ``cluster.discover`` found at the first start, each with
-its last address.
+"""``state/members.json``, which lists the nodes that ``cluster.discover`` found on the first start,
+each with its last known address.
 
 ::
 
     {"format_version": 1, "check": CRC32C of the JSON of "members",
      "members": {NAME: "HOST:PORT", …}}
 
-Later announcements never remove a name. The file is replaced as a whole; a crash leaves the one or
-the other.
+Later discovery results never remove a name. The file is replaced atomically.
 """
 
 from __future__ import annotations
@@ -41,18 +40,18 @@ MEMBERS: Final = DocumentFormat[dict[str, BindAddress]](
 
 
 class MemberRegister:
-    """The file. All calls block."""
+    """Reads and writes the node registry file. All methods block."""
 
     def __init__(self, disk: Disk, path: str) -> None:
         self._disk = disk
         self._path = path
 
     def read(self) -> dict[str, BindAddress]:
-        """The last known address of each node; empty before the first start.
+        """Returns the last known address of each node. Empty before the first start.
 
         Raises:
-            CorruptionError, UnknownFormatError: it isn't what was written.
-            DeviceError: it can't be read.
+            CorruptionError, UnknownFormatError: the file is corrupt or has an unknown format.
+            DeviceError: the file cannot be read.
         """
         try:
             return MEMBERS.read(self._disk, self._path)
@@ -60,10 +59,10 @@ class MemberRegister:
             return {}
 
     def write(self, members: Mapping[str, BindAddress]) -> None:
-        """Durable when this returns.
+        """Replaces the registry. The change is durable on return.
 
         Raises:
-            StorageFullError, DeviceError: it can't be written; the old file stays.
+            StorageFullError, DeviceError: the file cannot be written and is unchanged.
         """
         self._disk.make_directory(posixpath.dirname(self._path))
         MEMBERS.write(self._disk, self._path, dict(members))

@@ -1,5 +1,5 @@
-"""Files below ``run/``, by which the maintenance process tells gateway processes of its work; these
-answer operators and other nodes. They are gone with the server.
+"""Status files under ``run/``, which the maintenance process writes and the gateways serve to
+operators and peers. The files do not outlive the server.
 """
 
 from __future__ import annotations
@@ -26,10 +26,10 @@ T = TypeVar("T")
 
 
 class RunFile(Generic[T]):
-    """A file with one value. All calls block.
+    """A file that holds a single value. All methods block.
 
     Args:
-        nothing: the value where none was written.
+        nothing: the value to return if the file has not been written.
     """
 
     def __init__(self, path: str, kind: type[T], nothing: T) -> None:
@@ -39,8 +39,8 @@ class RunFile(Generic[T]):
         self._written = b""
 
     def write(self, value: T) -> None:
-        """Replaces the file, if anything has changed. It needn't outlast a power cut, and so isn't
-        synced. A failed write is ignored.
+        """Replaces the file if the value has changed. The file need not survive a power failure, so
+        it is not synced. Write errors are ignored.
         """
         data = msgspec.json.encode(value)
         if data == self._written:
@@ -56,32 +56,32 @@ class RunFile(Generic[T]):
             self._written = data
 
     def read(self) -> T:
-        """The value that was written last."""
+        """Returns the most recently written value."""
         with suppress(DeviceError, FileNotFoundError, *UNDECODABLE):
             return msgspec.json.decode(read_small_file(OsDisk(), self._path), type=self._kind)
         return self._nothing
 
 
 def repair_work_file(directory: DataDirectory) -> RunFile[NodeReport]:
-    """The report of this node, which includes its repair backlog."""
+    """Returns the file with this node's report, which includes its repair backlog."""
     return RunFile(directory.repair_work, NodeReport, NodeReport())
 
 
 def absent_copies_file(directory: DataDirectory) -> RunFile[dict[str, int]]:
-    """Missing replicas and fragments of nodes that are away, counted by name."""
+    """Returns the file that counts the missing replicas and fragments of each node that is down."""
     return RunFile(directory.absent_copies, dict[str, int], {})
 
 
 def jobs_file(directory: DataDirectory) -> RunFile[tuple[JobStatus, ...]]:
-    """How the jobs of this node are."""
+    """Returns the file with the status of this node's jobs."""
     return RunFile(directory.jobs, tuple[JobStatus, ...], ())
 
 
 class JobsOfNodes(Jobs):
-    """The `Jobs` port.
+    """Implements the `Jobs` port.
 
     Args:
-        members: the other nodes; None for a server on its own.
+        members: the peer nodes, or None on a standalone server.
     """
 
     def __init__(

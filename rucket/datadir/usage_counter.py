@@ -14,14 +14,16 @@ _ROWS_PER_SCAN = 1000
 
 
 class StoredCounter:
-    """Counts stored objects and bytes, by its own index connection: it runs on another thread."""
+    """Counts stored objects and bytes. Uses its own index connection, because it runs on the
+    metrics thread.
+    """
 
     def __init__(self, data_dir: str) -> None:
         self._path = DataDirectory(data_dir, OsDisk()).index
         self._index: SqliteIndexReader | None = None
 
     def __call__(self) -> StoredCounts:
-        """The counts; as many steps as there are buckets."""
+        """Returns the totals. The cost is proportional to the number of buckets."""
         if self._index is None:
             self._index = SqliteIndexReader(self._path)
         totals = BucketStatistics()

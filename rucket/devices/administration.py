@@ -1,4 +1,4 @@
-"""The `Devices` port: the registry and the marks of a node, and the blobs that its rows name."""
+"""Implements the `Devices` port with the device registry, the state flags and the index."""
 
 from __future__ import annotations
 
@@ -34,10 +34,10 @@ _ROWS_PER_LOOK: Final = 2000
 
 
 class DeviceAdministration(Devices):
-    """The devices of the node that has a data directory.
+    """Administers the devices registered in a data directory.
 
     Args:
-        rows_per_look: so many are looked at for one answer.
+        rows_per_look: the number of index rows scanned for each page of losses.
     """
 
     def __init__(self, directory: DataDirectory, rows_per_look: int = _ROWS_PER_LOOK) -> None:
@@ -56,7 +56,7 @@ class DeviceAdministration(Devices):
 
     @override
     def losses(self, number: int, after: str) -> Losses:
-        """Tables one after the other; blobs that were moved from other devices count as well."""
+        """Scans the tables in sequence. Includes blobs that were moved here from other devices."""
         place, _, digits = after.partition(":")
         tables, position = _TABLES[int(place or 0) :], bytes.fromhex(digits)
         if not tables:

@@ -1,4 +1,4 @@
-"""The devices of a node, from its settings: prepared once, then used by every process."""
+"""Prepares a node's devices from its settings, and opens them in each process."""
 
 from __future__ import annotations
 
@@ -68,11 +68,10 @@ _logger = logging.getLogger(__name__)
 
 
 def check_node_devices(storage: StorageSettings) -> None:
-    """Finds out whether `prepare_node_devices` would refuse the data directory or a device. Writes
-    nothing.
+    """Runs the checks of `prepare_node_devices` without writing anything.
 
     Raises:
-        DataDirectoryError, CorruptionError, UnknownFormatError: as `prepare_node_devices`.
+        DataDirectoryError, CorruptionError, UnknownFormatError: see `prepare_node_devices`.
     """
     disk = OsDisk()
     directory = storage.directory
@@ -83,13 +82,13 @@ def check_node_devices(storage: StorageSettings) -> None:
 
 
 def prepare_node_devices(storage: StorageSettings) -> None:
-    """Makes the data directory's own files and the devices, and looks at those that are there.
+    """Initializes the data directory and new devices, and checks existing devices.
 
-    For the supervisor: its findings about a device hold until the next start.
+    The supervisor calls this at startup. The resulting device states hold until the next start.
 
     Raises:
-        DataDirectoryError: a device can't be used; the message says what to do.
-        CorruptionError, UnknownFormatError: of the files with its identity.
+        DataDirectoryError: a device is unusable. The message explains the fix.
+        CorruptionError, UnknownFormatError: an identity file cannot be read.
     """
     disk, random = OsDisk(), SystemRandom()
     directory = storage.directory
@@ -111,12 +110,13 @@ def prepare_node_devices(storage: StorageSettings) -> None:
 
 
 def _paths_to_use(disk: OsDisk, directory: DataDirectory, storage: StorageSettings) -> list[str]:
-    """The directories of the configured devices. In place of a forgotten one there is a new one
-    only if another disk is mounted there: else it would fill that of the system or of the data
-    directory, for want of an operator who takes it out of the configuration.
+    """Returns the directories of the configured devices that should be used.
+
+    The path of a forgotten device is reused only if another disk is mounted there. Otherwise, a
+    stale configuration entry would fill the system disk or the disk of the data directory.
 
     Raises:
-        DataDirectoryError: none of the configured ones is left.
+        DataDirectoryError: no configured device is usable.
     """
     known = read_registry(disk, directory.devices)
     in_use = {each.path for each in known if each.use is not DeviceUse.REMOVED}
@@ -133,7 +133,7 @@ def _paths_to_use(disk: OsDisk, directory: DataDirectory, storage: StorageSettin
             disk.modified_ms(posixpath.join(path, IDENTITY_NAME))
         except (FileNotFoundError, DeviceError):
             return True
-        return False  # it has come back
+        return False  # the device has reappeared
 
     configured = [str(device.path) for device in storage.devices]
     paths = [path for path in configured if not is_gone(path)]
@@ -152,7 +152,7 @@ def open_device(
     late: LateSync | None = None,
     is_kept_here: Callable[[bytes], bool] | None = None,
 ) -> DeviceBlobs:
-    """The blobs on a device; nothing is read or made yet. `is_kept_here`: see `draw_token`."""
+    """Builds a device's blob store without any I/O. See `draw_token` for `is_kept_here`."""
     disk, random = OsDisk(), SystemRandom()
     settings = packed or PackedSettings()
     segments = PackedBlobs(
@@ -170,7 +170,7 @@ def open_device(
 def _late_sync(
     sync: SyncStrategy, marks: DeviceMarks, known: KnownDevice, metrics: UnsyncedMetrics
 ) -> LateSync:
-    """The syncer of a device whose blobs are synced later."""
+    """Builds the background syncer for a device with deferred syncs."""
 
     def failed(error: OperatingError) -> None:
         marks.put_up(known.number, Mark.FAILED, known.path, str(error))
@@ -181,10 +181,10 @@ def _late_sync(
 
 @dataclass(frozen=True, slots=True)
 class NodeDevices:
-    """The devices, as a process uses them.
+    """A process's handles to the node's devices.
 
     Attributes:
-        forgotten: the blobs of devices that were lost and taken off the books.
+        forgotten: identifies the blobs of devices that were lost and then forgotten.
     """
 
     blobs: NodeBlobs
@@ -197,18 +197,19 @@ class NodeDevices:
     draining: tuple[KnownDevice, ...]
 
     def late_syncs(self) -> dict[int, LateSync]:
-        """The syncers of devices whose blobs are synced later, by number."""
+        """Returns the syncer of each device with deferred syncs, by device number."""
         return {
             number: blobs.late for number, blobs in self.by_number.items() if blobs.late is not None
         }
 
     def is_forgotten(self, blob_id: BlobId) -> bool:
-        """Whether a blob that is on no device was lost with one that was taken off the books."""
+        """Whether a blob that is on no device may have been lost with a forgotten device."""
         return any(each.may_have_had(blob_id) for each in self.forgotten)
 
     def close(self) -> None:
-        """Syncs all blobs, and closes open files. Blocks. A failed sync is reported as any other:
-        no request is left to answer.
+        """Syncs all blobs and closes open files. Blocks.
+
+        A failed sync is reported in the usual way but is not raised, because no request is waiting.
         """
         for blobs in self.by_number.values():
             with contextlib.suppress(DeviceError):
@@ -218,7 +219,7 @@ class NodeDevices:
 async def watch_devices(
     tasks: AsyncioTasks, devices: NodeDevices, metrics: HangingDevices
 ) -> NoReturn:
-    """Logs devices that hang, and when they answer again, for ever."""
+    """Logs when a device hangs and when it recovers. Runs until cancelled."""
     hanging: set[int] = set()
     while True:
         for number, path in devices.paths.items():
@@ -240,7 +241,7 @@ async def watch_devices(
 
 
 class CompactionOfDevice(Compaction):
-    """A `Compaction` that leaves a device alone that takes no writes."""
+    """A `Compaction` that skips its device while the device is not writable."""
 
     def __init__(self, compaction: Compaction, marks: DeviceMarks, number: int) -> None:
         self._compaction = compaction
@@ -255,8 +256,8 @@ class CompactionOfDevice(Compaction):
 
 
 class DrainOfDevice:
-    """Empties a device, or copies its blobs once it takes no writes; and has it noted, once, that
-    it can go.
+    """Drains a device, or copies its blobs if it has become read-only. Records once that the device
+    can be removed.
     """
 
     def __init__(
@@ -311,17 +312,17 @@ def open_node_devices(
     *,
     has_others: bool = False,
 ) -> NodeDevices:
-    """The devices that the data directory knows.
+    """Opens the devices registered in the data directory.
 
     Args:
-        storage: decides where data goes; None for readers.
-        silence_s: for how long a device, by its number, has answered nothing.
+        storage: the settings that determine where data is written. None for read-only use.
+        silence_s: returns how long the device with a given number has been unresponsive.
         is_kept_here: see `draw_token`.
-        has_others: whether other nodes have copies: then blobs of a forgotten device are missing,
-            and fetched from them, not lost.
+        has_others: whether peers hold replicas. If so, the blobs of a forgotten device count as
+            missing and are fetched from peers. Otherwise they are lost.
 
     Raises:
-        CorruptionError, UnknownFormatError: the registry isn't what was written.
+        CorruptionError, UnknownFormatError: the device registry cannot be read.
     """
     disk = OsDisk()
     packed = None if storage is None else storage.packed
@@ -339,7 +340,7 @@ def open_node_devices(
         if known.is_forgotten and not has_others
     }
     for number, gone in forgotten.items():
-        # Nothing of it is looked for: its place is one that is always there.
+        # A forgotten device is never accessed, so use a path that always exists.
         place = directory.root
         devices.append(
             BlobDevice(number, place, gone, weight=0.0, has_identity=False, is_draining=True)
@@ -358,7 +359,7 @@ def open_node_devices(
         if setting is not None:
             classes = frozenset(setting.storage_classes)
             weight = setting.weight
-        else:  # a device that the configuration has left out takes nothing
+        else:  # a device that is missing from the configuration gets no new blobs
             classes = frozenset()
             weight = 0.0 if configured else 1.0
         devices.append(

@@ -475,10 +475,10 @@ class AccessKey(Record, frozen=True):
     """An access key.
 
     Attributes:
-        sealed_secret: ciphertext (`rucket.service.identity.users` opens it).
-        sealed_for: the name that the user had then; empty if it is still the same.
-        user_created_hlc: when its user was created, which distinguishes users that had the same
-            id. It is 0 for a key from before cluster version 4.
+        sealed_secret: the encrypted secret, which `rucket.service.identity.users` decrypts.
+        sealed_for: the user's name when the secret was encrypted. Empty if the name is unchanged.
+        user_created_hlc: the user's creation time, which distinguishes users that had the same ID.
+            It is 0 for keys created before cluster version 4.
     """
 
     access_key_id: str

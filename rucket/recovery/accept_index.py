@@ -1,8 +1,8 @@
-"""Taking the index for the truth when the log has lost records that it shows.
+"""Accepts the index as authoritative after the log has lost records that the index has applied.
 
-The log begins anew right behind the records that the index shows. Sequence numbers that were ever
-used are not used again: where records behind the index can still be read, they are given up, and
-the log begins behind them. The old segments are moved into ``wal-replaced/N/``.
+A new log starts immediately after the last applied record. Sequence numbers are never reused. If
+later records are still readable, they are discarded and the new log starts after them. The old
+segments are moved to ``wal-replaced/N/``.
 """
 
 from __future__ import annotations
@@ -40,11 +40,11 @@ class Acceptance:
     """The effect of accepting the index.
 
     Attributes:
-        position: the newest record that the index shows.
-        log_last: the newest one that the log holds without a gap or damage; None if there is none.
-        log_damage: why no more of it can be read.
-        given_up_last: the newest record that can still be seen behind the index, and is given up;
-            0 if there is none.
+        position: the newest record that the index has applied.
+        log_last: the newest log record before any gap or corruption, or None if there is none.
+        log_damage: the reason that the rest of the log is unreadable.
+        given_up_last: the newest readable record beyond `position`, which is discarded. 0 if there
+            is no such record.
     """
 
     position: int
@@ -62,18 +62,18 @@ class Acceptance:
 def accept_index(
     data_dir: Path, sealing_key: bytes | None, progress: Progress, *, is_confirmed: bool
 ) -> Acceptance:
-    """Finds out the effect of accepting the index and, if that is confirmed, accepts it. After a
-    crash, calling it again finishes it.
+    """Computes the effect of accepting the index, and applies it if `is_confirmed`. After a crash,
+    calling this again completes the operation.
 
     Args:
-        sealing_key: 32 bytes, if the configuration has one; else the key file is used.
-        progress: is told how far the check of the index is.
+        sealing_key: the configured 32-byte key, or None to use the key file.
+        progress: receives the progress of the index check.
 
     Raises:
-        ConfigurationError: it is no data directory, or a server uses it.
-        CorruptionError: the index is damaged.
-        DataDirectoryError: the log holds all that the index shows: there is nothing to repair.
-        StorageFullError, DeviceError: the disk doesn't let us.
+        ConfigurationError: the path is not a data directory, or a server is using it.
+        CorruptionError: the index is corrupt.
+        DataDirectoryError: the log contains every applied record, so there is nothing to repair.
+        StorageFullError, DeviceError: a disk operation failed.
     """
     with offline(data_dir, "stop it first"):
         disk = OsDisk()
@@ -150,7 +150,7 @@ def _acceptance(disk: Disk, directory: DataDirectory, position: int, seen: int) 
 
 
 def _replaced_logs(disk: Disk, directory: str) -> list[str]:
-    """The directories of logs that were moved away."""
+    """Returns the directories of logs that earlier repairs moved aside."""
     try:
         names = disk.list_directory(directory)
     except FileNotFoundError:
@@ -161,8 +161,8 @@ def _replaced_logs(disk: Disk, directory: str) -> list[str]:
 def begin_log_behind(
     disk: Disk, log: str, replaced_logs: str, first_sequence_number: int, random: Random
 ) -> None:
-    """Moves all segments of a log away, and begins it anew. A crash in between leaves a log that no
-    server starts on.
+    """Moves all log segments aside and starts a new log. A crash between the two steps leaves a
+    state that the server refuses to start on.
     """
     disk.make_directory(log)
     earlier = _replaced_logs(disk, replaced_logs)

@@ -1,4 +1,4 @@
-"""Exclusive access to a data directory, for commands that work while no server does."""
+"""Exclusive access to a data directory, for commands that require a stopped server."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ if TYPE_CHECKING:
 
 @contextmanager
 def offline(data_dir: Path, instead: str) -> Iterator[None]:
-    """Holds the lock of a data directory.
+    """Locks a data directory for the duration of the context.
 
     Args:
-        instead: the advice to an operator whose server runs on it.
+        instead: advice for the operator if a server is running on the directory.
 
     Raises:
-        ConfigurationError: it is no data directory, or a server uses it.
-        UnknownFormatError: a newer Rucket has written it.
+        ConfigurationError: the path is not a data directory, or a server is using it.
+        UnknownFormatError: a newer release wrote the directory.
     """
     if not (data_dir / "rucket.json").is_file() and not (data_dir / "wal").is_dir():
         raise ConfigurationError(f"{data_dir} is no data directory of Rucket")

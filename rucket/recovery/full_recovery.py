@@ -1,7 +1,8 @@
-"""Full recovery: with ``storage.wal.recovery = "full"``, a start first reads all of the log and all
-rows of the index, and verifies that they belong together. Nothing is changed.
+"""The startup check for ``storage.wal.recovery = "full"``.
 
-A light start reads only the newest segment, and the records that the index lacks.
+The check reads the whole log and every index row, and verifies that they are consistent. It changes
+nothing. By contrast, light recovery reads only the newest segment and the records that the index
+has not applied.
 """
 
 from __future__ import annotations
@@ -27,24 +28,24 @@ if TYPE_CHECKING:
     from rucket.ports.log import LogEntry
 
 _RECORDS_COMPARED_MAX: Final = 1000
-"""Fewer than the outcomes that the index keeps."""
+"""This must be less than the number of outcomes that the index retains."""
 
 _logger = logging.getLogger(__name__)
 
 
 def check_fully(disk: Disk, directory: DataDirectory, sealing_key: bytes) -> None:
-    """Reads everything but blobs; takes as long as that takes. Blocks.
+    """Verifies the log and the index, but not the blobs. Blocks without a time limit.
 
     Raises:
-        CorruptionError: the log or the index is damaged, or they are of different stores. All that
-            was found is in the log of the process.
+        CorruptionError: the log or the index is corrupt, or they belong to different stores. Every
+            problem found is also logged.
     """
     log = check_log(disk, directory.log)
     problems = [(f"wal/{what}", detail) for what, detail in log.problems]
     try:
         index = SqliteIndexReader(directory.index)
     except DataDirectoryError:
-        index = None  # a start makes one, and replays the log into it
+        index = None  # startup creates the index and replays the log into it
     row_count = 0
     if index is not None:
         try:
@@ -66,7 +67,9 @@ def check_fully(disk: Disk, directory: DataDirectory, sealing_key: bytes) -> Non
 
 
 def _compare(disk: Disk, directory: DataDirectory, snapshot: Snapshot) -> list[tuple[str, str]]:
-    """Looks for the newest records of the log that the index shows among the outcomes it keeps."""
+    """Checks that the index has outcomes for the newest log records that it claims to have
+    applied.
+    """
     applied, _ = applied_position(snapshot)
     entries: deque[LogEntry] = deque(maxlen=_RECORDS_COMPARED_MAX)
     for reading in read_segments(disk, directory.log):

@@ -1,8 +1,9 @@
-"""Taking a node out of a cluster whose majority is lost for good, with all its data.
+"""Turns a node into a standalone server after its cluster has permanently lost its majority.
 
-The log and index of a cluster's node are those of a single node, up to the last command it knows to
-be committed. Acknowledged writes may be behind that, in its journal: so all of the journal counts.
-Its last entries may never have been acknowledged; that can't be told any more.
+A cluster node's WAL and index have the same format as a standalone server's, up to the last command
+known to be committed. Later acknowledged writes may exist only in the Raft log, so the whole Raft
+log is applied. Its last entries may never have been acknowledged, but that can no longer be
+determined.
 """
 
 from __future__ import annotations
@@ -39,13 +40,13 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Leaving:
-    """The result of leaving.
+    """The result of leaving a cluster.
 
     Attributes:
-        members: the nodes of the cluster, as this one knew them last.
-        added_count: how many of them it didn't know to be committed.
-        journal: where its journal is kept, once it has left.
-        has_only_share: whether some blobs that its rows name are only on other nodes.
+        members: the cluster's nodes, as last known to this node.
+        added_count: the number of applied commands that were not known to be committed.
+        journal: the path to which the Raft log is moved.
+        has_only_share: whether some referenced blobs exist only on other nodes.
     """
 
     members: tuple[str, ...]
@@ -56,12 +57,12 @@ class Leaving:
 
 
 def leave_cluster(data_dir: Path, *, is_confirmed: bool) -> Leaving:
-    """Finds out a node's share of its cluster's data and, if that is confirmed, makes it one on its
-    own. After a crash, calling it again finishes it.
+    """Determines how much of the cluster's data a node has and, if `is_confirmed`, makes it a
+    standalone server. After a crash, calling this again completes the operation.
 
     Raises:
-        ConfigurationError: it is no data directory, a server uses it, or it belongs to no cluster.
-        CorruptionError: journal or log can't be read.
+        ConfigurationError: the path is not a cluster node's data directory, or it is in use.
+        CorruptionError: the Raft log or the WAL cannot be read.
     """
     with offline(data_dir, "stop it first"):
         return asyncio.run(_leave(data_dir, is_confirmed=is_confirmed))
@@ -87,7 +88,7 @@ async def _leave(data_dir: Path, *, is_confirmed: bool) -> Leaving:
             is_share = has_only_share(len(nodes), agreed_placement(snapshot).choice)
         commands.open(*position)
         before = max(position[0], commands.last)
-        # Entries fetched lately from others replace its own.
+        # Entries recently fetched from peers supersede the node's uncommitted entries.
         end = journal.commit_index if journal.is_overtaken else journal.last_index
         last = max(before, journal.sequence_number_at(end))
         members = sorted(name.partition("/")[0] for name in journal.members_at(journal.last_index))
@@ -111,14 +112,14 @@ async def _leave(data_dir: Path, *, is_confirmed: bool) -> Leaving:
 
 
 def keep_blobs_alone(data_dir: Path, *, is_confirmed: bool) -> str:
-    """Has a remaining node of a cluster forget all but its blobs, so that it can join the cluster
-    that another one was recovered to. After a crash, calling it again finishes it.
+    """Sets aside everything except the blobs of a surviving node, so that it can join a cluster
+    that was recovered from another node. After a crash, calling this again completes the operation.
 
     Returns:
-        Where the rest is kept.
+        The directory to which the metadata is moved.
 
     Raises:
-        ConfigurationError: it is no data directory, a server uses it, or it belongs to no cluster.
+        ConfigurationError: the path is not a cluster node's data directory, or it is in use.
     """
     disk, random = OsDisk(), SystemRandom()
     directory = DataDirectory(str(data_dir), disk)
@@ -135,7 +136,7 @@ def keep_blobs_alone(data_dir: Path, *, is_confirmed: bool) -> str:
                 disk.rename(path, posixpath.join(kept, posixpath.basename(path)))
         begin_log(disk, directory.log, 1, 1, random)
         forget_cluster(disk, directory.journal)
-        # Last: it says that there is something to do.
+        # Move the Raft log last, because its presence shows that the operation is incomplete.
         disk.rename(directory.journal, posixpath.join(kept, posixpath.basename(directory.journal)))
         disk.sync_directory(kept)
         disk.sync_directory(directory.root)

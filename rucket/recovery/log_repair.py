@@ -1,4 +1,4 @@
-"""Making a log usable again of which acknowledged records can't be read.
+"""Repairs a write-ahead log in which acknowledged records are unreadable.
 
 ::
 
@@ -7,8 +7,9 @@
              ── renamed ─────────────────────────────────────> damaged, untouched
     new      <── renamed ──    new
 
-Nothing is destroyed: the old segments stay in ``wal-replaced``. Between the two renames there is no
-log; a start is refused then (`rucket.datadir.data_directory`), and the same command finishes it.
+Nothing is deleted, because the old segments are kept in ``wal-replaced``. No log exists between the
+two renames. The server refuses to start in that state (`rucket.datadir.data_directory`), and
+running the command again completes the repair.
 """
 
 from __future__ import annotations
@@ -48,10 +49,10 @@ class LogRepair:
     """The plan or the result of a repair.
 
     Attributes:
-        problems: the damage of the log: segment and detail.
-        applied: the last record that the index shows; None where it can't be read.
-        salvage: the records that are kept and lost; None if there is nothing to repair.
-        replaced: where the old segments are moved to, or were, below the data directory.
+        problems: the corruption found, as pairs of segment and detail.
+        applied: the last record that the index has applied, or None if the index is unreadable.
+        salvage: the records that are kept and lost, or None if there is nothing to repair.
+        replaced: the destination of the old segments, relative to the data directory.
     """
 
     problems: list[tuple[str, str]]
@@ -63,7 +64,7 @@ class LogRepair:
 
 
 class LogRepairer:
-    """Repairs the log of a data directory whose lock the caller holds. All calls block."""
+    """Repairs the log of a data directory that the caller has locked. All methods block."""
 
     def __init__(self, disk: Disk, data_dir: str, random: Random, segment_size_bytes: int) -> None:
         self._disk = disk
@@ -73,7 +74,7 @@ class LogRepairer:
         self._segment_size_bytes = segment_size_bytes
 
     def plan(self) -> LogRepair:
-        """Finds the damage, and plans the repair. Changes nothing."""
+        """Finds the corruption and plans the repair without changing anything."""
         applied, index_problem = self._applied()
         if self._is_interrupted():
             return LogRepair(
@@ -103,17 +104,17 @@ class LogRepairer:
         )
 
     def carry_out(self, repair: LogRepair) -> None:
-        """Carries out the repair that `plan` returned, or finishes an interrupted one.
+        """Executes the repair that `plan` returned, or completes an interrupted repair.
 
         Raises:
-            StorageFullError, DeviceError: the disk doesn't let us; the old log is where it was, or
-                the same command finishes it.
+            StorageFullError, DeviceError: a disk operation failed. Either the old log is still in
+                place, or running the command again completes the repair.
         """
         log, repaired = self._directory.log, self._directory.repaired_log
         assert repair.salvage is not None
         replaced = posixpath.join(self._data_dir, repair.replaced)
         if not self._is_interrupted():
-            self._disk.make_directory(log)  # all of it may be gone
+            self._disk.make_directory(log)  # the whole directory may be missing
             self._write(repair.salvage)
             self._disk.make_directory(posixpath.dirname(replaced))
             self._disk.rename(log, replaced)
@@ -158,7 +159,7 @@ class LogRepairer:
         return plan_salvage(find_frames(self._disk, directory), applied)
 
     def _is_behind(self, frames: list[FoundFrame], applied: int | None) -> bool:
-        """Whether the index shows records that the log has lost without a trace."""
+        """Whether the index has applied records that are entirely missing from the log."""
         last = frames[-1].last_sequence_number if frames else 0
         return applied is not None and applied > last
 
@@ -166,7 +167,7 @@ class LogRepairer:
         return f"{posixpath.basename(self._directory.replaced_logs)}/{number}"
 
     def _replaced_count(self) -> int:
-        """How many logs have been replaced: their directories are numbered from 1."""
+        """Returns the number of replaced logs. Their directories are numbered from 1."""
         try:
             taken = self._disk.list_directory(self._directory.replaced_logs)
         except FileNotFoundError:

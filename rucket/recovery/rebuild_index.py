@@ -1,6 +1,6 @@
-"""Building the index of a stopped server again, and accepting it as the truth when the log is lost.
+"""Rebuilds the index of a stopped server from the checkpoints and the log.
 
-Both change nothing before they know that the result is whole.
+The old index is replaced only after the new index is known to be complete.
 """
 
 from __future__ import annotations
@@ -45,11 +45,11 @@ _NOT_RUNNING = "stop it first"
 
 @dataclass(frozen=True, slots=True)
 class RebuildChoice:
-    """The operator's choices.
+    """The operator's options for a rebuild.
 
     Attributes:
-        checkpoint: this one and no other.
-        accept_loss: even if the new index lacks acknowledged writes.
+        checkpoint: the checkpoint to start from, instead of choosing automatically.
+        accept_loss: proceed even if the new index lacks acknowledged writes.
     """
 
     checkpoint: Path | None = None
@@ -62,9 +62,9 @@ class Rebuilt:
     """The result of a rebuild.
 
     Attributes:
-        position: the newest record that the new index shows.
-        checkpoint_position: that of the checkpoint it began with; 0 for none.
-        old_position: the newest record that the old index showed; None if it can't be read.
+        position: the newest record in the new index.
+        checkpoint_position: the position of the starting checkpoint, or 0 if none was used.
+        old_position: the newest record in the old index, or None if that index is unreadable.
     """
 
     position: int
@@ -73,15 +73,15 @@ class Rebuilt:
 
 
 def rebuild_index(data_dir: Path, choice: RebuildChoice, progress: Progress) -> Rebuilt:
-    """Builds the index again, beside the old one, and then puts it in its place. A crash at any
-    moment leaves the old one or the new one.
+    """Builds a new index next to the old index and then swaps it in. A crash at any point leaves
+    either the old or the new index.
 
     Raises:
-        ConfigurationError: it is no data directory, a server uses it, or the checkpoint that was
-            asked for doesn't fit.
-        CorruptionError: log and checkpoints can't be read, don't reach far enough, or lack
-            acknowledged writes. Nothing was changed.
-        StorageFullError, DeviceError: the disk doesn't let us. Nothing was changed.
+        ConfigurationError: the path is not a data directory, a server is using it, or the requested
+            checkpoint does not match the log.
+        CorruptionError: the log and checkpoints are unreadable, incomplete, or lack acknowledged
+            writes. Nothing was changed.
+        StorageFullError, DeviceError: a disk operation failed. Nothing was changed.
     """
     with offline(data_dir, _NOT_RUNNING):
         return rebuild_locked_index(DataDirectory(str(data_dir), OsDisk()), choice, progress)
@@ -118,7 +118,7 @@ def _build(
     position: int,
     progress: Progress,
 ) -> None:
-    """Fills a new index beside the old one, and closes it."""
+    """Builds and closes a new index next to the old index."""
     start = 0
     with closing(SqliteIndex(unfinished_path(directory.index), disk)) as new:
         if checkpoint is not None:
@@ -135,7 +135,7 @@ def _build(
 def _choose(
     disk: OsDisk, directory: DataDirectory, log: LogExtent | None, choice: RebuildChoice
 ) -> CheckpointFile | None:
-    """The checkpoint to begin with; None for an index built from the log alone."""
+    """Returns the checkpoint to start from, or None to rebuild from the log alone."""
     if choice.checkpoint is not None:
         try:
             chosen = look_at_checkpoint(disk, str(choice.checkpoint))
@@ -157,7 +157,7 @@ def _choose(
                 try:
                     verify_checkpoint(disk, checkpoint.path)
                 except CorruptionError:
-                    continue  # the one before it may be whole
+                    continue  # an older checkpoint may be intact
                 return checkpoint
     if log is None or log.first_sequence_number > 1:
         begin = (
@@ -200,7 +200,7 @@ def _refuse_loss(
 
 
 def _position_shown(index_path: str) -> int | None:
-    """The newest record that an index shows, if it can be read."""
+    """Returns the newest record that an index has applied, or None if the index is unreadable."""
     try:
         reader = SqliteIndexReader(index_path, is_inspection=True)
     except (

@@ -9,7 +9,7 @@ from typing import Protocol
 
 @enum.unique
 class Area(enum.StrEnum):
-    """The place of a problem, which decides its repair."""
+    """The part of the data directory that a problem is in, which determines the repair."""
 
     DIRECTORY = "directory"
     LOG = "log"
@@ -21,7 +21,7 @@ class Area(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """Damage, or another problem."""
+    """A case of corruption or another problem found by verification."""
 
     area: Area
     what: str
@@ -29,20 +29,22 @@ class Problem:
 
 
 class Progress(Protocol):
-    """Hears of the progress of a check."""
+    """Receives progress reports from a long operation."""
 
     def __call__(self, stage: str, done: int, total: int | None) -> None:
-        """`done` of `total` (None: unknown) units of `stage`."""
+        """Reports that `done` of `total` units of `stage` are complete. `total` is None if
+        unknown.
+        """
         ...
 
 
 @dataclass(slots=True)
 class VerifyReport:
-    """A whole data directory.
+    """The result of verifying a data directory.
 
     Attributes:
-        notes: facts worth knowing that are no problems.
-        repairs: what to do about the problems, a sentence each.
+        notes: informational findings that are not problems.
+        repairs: instructions for fixing the problems.
         figures: counts of the data that was read, by area and name.
     """
 

@@ -1,10 +1,10 @@
-"""Checking everything below a data directory, while no server uses it.
+"""Verifies the data directory of a stopped server.
 
 ::
 
     lock ── rucket.json ── log ── checkpoints ── index ── position in the log ── blobs
 
-Nothing is repaired and nothing is changed but the lock file.
+Verification repairs nothing and modifies only the lock file.
 """
 
 from __future__ import annotations
@@ -54,19 +54,19 @@ _IDS_PER_LIST: Final = 1000
 
 
 def no_progress(stage: str, done: int, total: int | None) -> None:
-    """For callers without a use for progress."""
+    """Ignores progress reports."""
 
 
 def verify_data_directory(
     data_dir: Path, sealing_key: bytes | None, progress: Progress = no_progress
 ) -> VerifyReport:
-    """Reads all of it.
+    """Reads and verifies everything in the data directory.
 
     Args:
-        sealing_key: 32 bytes, if the configuration has one; else the key file is used.
+        sealing_key: the configured 32-byte key, or None to use the key file.
 
     Raises:
-        ConfigurationError: it is no data directory, or a server uses it.
+        ConfigurationError: the path is not a data directory, or a server is using it.
     """
     with offline(data_dir, "a running server verifies itself"):
         return _verify(data_dir, sealing_key, progress)
@@ -113,7 +113,7 @@ def _verify(data_dir: Path, sealing_key: bytes | None, progress: Progress) -> Ve
 
 
 def _open_devices(directory: DataDirectory, disk: Disk, report: VerifyReport) -> NodeDevices | None:
-    """The devices that can be found; None if their registry can't be read."""
+    """Checks and opens the registered devices. Returns None if the registry is unreadable."""
     try:
         all_known = read_registry(disk, directory.devices)
     except (CorruptionError, UnknownFormatError) as error:
@@ -130,7 +130,7 @@ def _open_devices(directory: DataDirectory, disk: Disk, report: VerifyReport) ->
         try:
             identity = read_identity(disk, path)
         except (FileNotFoundError, OperatingError) as error:
-            if known.device_id:  # else it was restored, and not started yet
+            if known.device_id:  # a restored device has no ID until the first start
                 report.add(Area.DIRECTORY, f"device {known.number}", f"it is lost: {error}")
             continue
         if (identity.number, identity.device_id) != (known.number, known.device_id):
@@ -141,7 +141,9 @@ def _open_devices(directory: DataDirectory, disk: Disk, report: VerifyReport) ->
 def _check_small_files(
     directory: DataDirectory, sealing_key: bytes | None, report: VerifyReport
 ) -> bytes:
-    """Looks at identity and sealing key; the key, or another one where there is none."""
+    """Checks the identity, node registry and sealing key. Returns the key, or zeros if it is
+    lost.
+    """
     try:
         directory.read_identity()
     except FileNotFoundError:
@@ -166,7 +168,9 @@ def _check_small_files(
 def _check_index(
     directory: DataDirectory, check: IndexCheck, log: LogCheck, report: VerifyReport
 ) -> bool:
-    """Whether there is one, so that blobs can be compared with it."""
+    """Checks the index. Returns whether it could be opened, so that blobs can be compared with
+    it.
+    """
     report.figures["index"] = {}
     try:
         index = SqliteIndexReader(directory.index, is_inspection=True)
@@ -191,8 +195,8 @@ def _check_index(
 
 
 def _check_master_keys(register: KeyRegister, index: IndexCheck, report: VerifyReport) -> None:
-    """Compares the master keys that objects need with those that a start asks for. Nothing is
-    decrypted: that takes no key.
+    """Compares the master keys that objects need with the key registry. This decrypts nothing, so
+    it needs no master key.
     """
     try:
         listed = {key.id for key in register.read()}
@@ -256,7 +260,7 @@ def _say_repairs(report: VerifyReport, *, is_rebuildable: bool) -> None:
 def check_checkpoints(
     disk: Disk, directory: str, report: VerifyReport, progress: Progress
 ) -> list[CheckpointFile]:
-    """Reads every checkpoint to its end; the whole ones, oldest first."""
+    """Verifies every checkpoint and returns the intact checkpoints, oldest first."""
     try:
         names = [name for name in disk.list_directory(directory) if name.endswith(SUFFIX)]
     except FileNotFoundError:
@@ -282,7 +286,7 @@ def check_checkpoints(
 
 
 def can_be_rebuilt(log: LogCheck, checkpoints: list[CheckpointFile]) -> bool:
-    """Whether the index can be built again."""
+    """Whether the log and the checkpoints are sufficient to rebuild the index."""
     if log.problems:
         return False
     extent = LogExtent(log.first_sequence_number, log.last_sequence_number)
@@ -292,7 +296,7 @@ def can_be_rebuilt(log: LogCheck, checkpoints: list[CheckpointFile]) -> bool:
 def check_segments(
     packed: PackedBlobs, index: IndexCheck, report: VerifyReport, progress: Progress
 ) -> None:
-    """Looks at all of them; blobs that rows name are read, block by block, by `check_blobs`."""
+    """Checks the structure of all segments. `check_blobs` verifies the data of referenced blobs."""
     check = check_all_segments(packed, lambda done, total: progress("segments", done, total))
     for what, detail in check.problems:
         report.add(Area.SEGMENTS, what, detail)
@@ -308,7 +312,7 @@ def check_segments(
             f"{check.unreadable_count} records of segments can't be read; a crash may have left "
             "them, and those that objects need are listed as problems"
         )
-    seen = report.figures.setdefault("segments", {})  # of the devices before
+    seen = report.figures.setdefault("segments", {})  # totals from previous devices
     for name, figure in (
         ("segments", check.segment_count),
         ("live_bytes", check.live_bytes),
@@ -318,7 +322,7 @@ def check_segments(
 
 
 def check_blobs(blobs: Blobs, index: IndexCheck, report: VerifyReport, progress: Progress) -> None:
-    """Reads every blob that a row names, whole."""
+    """Reads and verifies every referenced blob in full."""
     named = sorted(index.references.keys() | index.reference_rows.keys())
     size_bytes = 0
     for done, blob_id in enumerate(named, start=1):
@@ -342,18 +346,18 @@ def check_blobs(blobs: Blobs, index: IndexCheck, report: VerifyReport, progress:
 
 
 def _check_blob(blobs: Blobs, blob_id: BlobId, index: IndexCheck, report: VerifyReport) -> int:
-    """How many of its bytes are as they were written."""
+    """Verifies a blob and returns its size, or 0 if it is missing or corrupt."""
     what = f"blob {blob_id.hex()}"
     try:
         with closing(blobs.open(blob_id)) as reader:
             verify_blob(reader, 0, reader.size_bytes)
             size_bytes = reader.size_bytes
     except FileNotFoundError:
-        if not index.has_only_share:  # else others may have it
+        if not index.has_only_share:  # otherwise a peer may store it
             report.add(Area.BLOBS, what, "it is missing")
         return 0
     except DeviceUnavailableError:
-        return 0  # all of its device is lost, which has been said
+        return 0  # the lost device has already been reported
     except OperatingError as error:
         report.add(Area.BLOBS, what, str(error))
         return 0

@@ -1,4 +1,4 @@
-"""Checking the index of a stopped server: every row, and all that rows say about one another."""
+"""Verifies every row in the index of a stopped server, and the consistency between rows."""
 
 from __future__ import annotations
 
@@ -37,14 +37,14 @@ _ROWS_PER_SCAN: Final = 1000
 
 
 class IndexCheck:
-    """Reads an index once.
+    """Verifies an index in a single pass.
 
     Attributes:
-        references: how many rows name each blob.
-        needed_size_bytes: how large a blob has to be for the rows that name it.
-        key_ids: how many objects and uploads need each master key.
-        reference_rows: the count in BLOB_REFERENCES of each blob.
-        cluster_node_count: how many nodes the cluster has, if this one belongs to one.
+        references: the number of rows that reference each blob.
+        needed_size_bytes: the minimum size of each blob that the referencing rows require.
+        key_ids: the number of objects and uploads that need each master key.
+        reference_rows: the count that BLOB_REFERENCES stores for each blob.
+        cluster_node_count: the number of nodes in the cluster, or 0 on a standalone server.
     """
 
     def __init__(self, sealing_key: bytes, report: VerifyReport, progress: Progress) -> None:
@@ -65,14 +65,14 @@ class IndexCheck:
 
     @property
     def has_only_share(self) -> bool:
-        """Whether other nodes have blobs that this one needn't have."""
+        """Whether this node stores only a subset of the cluster's blobs."""
         return has_only_share(self.cluster_node_count, self._placement)
 
     def read(self, index: SqliteIndexReader) -> None:
-        """Reads every row, then compares their sums with the counters.
+        """Reads every row, then compares the totals with the stored counters.
 
         Raises:
-            CorruptionError: nothing of it can be read.
+            CorruptionError: the index is entirely unreadable.
         """
         for problem in index.structure_problems():
             self._report.add(Area.INDEX, "SQLite's pages", problem)
@@ -127,7 +127,7 @@ class IndexCheck:
         try:
             return row_problems(snapshot, table, row)
         except (CorruptionError, UnknownFormatError):
-            return []  # another row is damaged: it is found where it stands
+            return []  # a related row is corrupt and is reported when the scan reaches it
 
     def _count(self, table: Table, row: DecodedRow) -> None:
         for extent in extents_of(row):
@@ -161,7 +161,7 @@ class IndexCheck:
                 self.garbage.add(blob_id)
 
     def _count_key(self, value: object) -> None:
-        """The master key that a row needs; one whose record can't be read is a problem already."""
+        """Counts the master key that a row needs. An unreadable record is reported elsewhere."""
         described = value.template if isinstance(value, MultipartUpload) else value
         if isinstance(described, ObjectMetadata) and described.encryption is not None:
             with contextlib.suppress(CorruptionError, UnknownFormatError):
@@ -196,7 +196,7 @@ def check_position(index: SqliteIndexReader, log: LogCheck, report: VerifyReport
         with index.snapshot() as snapshot:
             position, _ = applied_position(snapshot)
     except CorruptionError:
-        return  # found among the rows
+        return  # already reported by the row scan
     report.figures["index"]["position"] = position
     last = log.last_sequence_number
     if position > last:

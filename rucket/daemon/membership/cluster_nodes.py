@@ -1,7 +1,7 @@
-"""The nodes of the cluster, as the configuration and the index have them.
+"""Combines the node lists from the configuration and the index.
 
-The configuration says how it began, and where each node it names is reached. Nodes that joined
-later, and those that left, are in the index, so that all know of them.
+The configuration lists the initial nodes and their addresses. Nodes that joined or left later are
+recorded in the index, which all nodes share.
 """
 
 from __future__ import annotations
@@ -37,16 +37,16 @@ if TYPE_CHECKING:
 LOOK_S: Final = 1.0
 
 _NESTED_FROM_VERSION: Final = 3
-"""All nodes of a cluster of this version know hosts, and agree on how copies are spread."""
+"""From this cluster version on, all nodes support host failure domains and agree on placement."""
 
 UNKNOWN_S_MAX: Final = 60.0
-"""A cluster that has begun knows all of its nodes sooner than that."""
+"""All configured nodes normally join a new cluster within this time."""
 
 _logger = logging.getLogger(__name__)
 
 
 def all_nodes(index: IndexReader, cluster: ClusterSettings) -> list[ClusterNode]:
-    """All nodes that there are or were."""
+    """Returns all current and former nodes."""
     with index.snapshot() as snapshot:
         rows = {node.name: node for node in cluster_nodes(snapshot)}
     for name, address in cluster.members.items():
@@ -58,8 +58,8 @@ def all_nodes(index: IndexReader, cluster: ClusterSettings) -> list[ClusterNode]
 def present_nodes(
     index: IndexReader, cluster: ClusterSettings, voters: Collection[str] = ()
 ) -> list[ClusterNode]:
-    """Nodes that aren't gone, and voters that are: a majority may need them. Nodes without a known
-    address are left out.
+    """Returns the current nodes, plus removed nodes that are still voters and may be needed for a
+    majority. Omits nodes without a known address.
     """
     return [
         node
@@ -77,11 +77,11 @@ def _has_place(node: ClusterNode) -> bool:
 
 
 class KnownCluster(NamedTuple):
-    """The cluster, as this node knows it.
+    """This node's knowledge of the cluster.
 
     Attributes:
-        nodes: as `present_nodes`.
-        policy: agreed on by the nodes; None: nothing yet.
+        nodes: the result of `present_nodes`.
+        policy: the placement policy that the nodes agreed on, or None if they have not agreed yet.
     """
 
     nodes: Sequence[ClusterNode]
@@ -92,7 +92,7 @@ class KnownCluster(NamedTuple):
 def read_cluster(
     index: IndexReader, cluster: ClusterSettings, voters: Collection[str] = ()
 ) -> KnownCluster:
-    """The cluster as the index has it now. `voters` as for `present_nodes`."""
+    """Reads the current cluster state from the index. See `present_nodes` for `voters`."""
     nodes = present_nodes(index, cluster, voters)
     with index.snapshot() as snapshot:
         is_moving = snapshot.get(Table.META, MOVING_PAUSED) is None
@@ -106,7 +106,7 @@ async def follow_nodes(
     update: Callable[[KnownCluster], None],
     voters: Callable[[], Collection[str]] = tuple,
 ) -> NoReturn:
-    """Tells `update` of the cluster, again and again. `voters` as for `present_nodes`."""
+    """Periodically passes the cluster state to `update`. See `present_nodes` for `voters`."""
     while True:
         try:
             update(read_cluster(index, cluster, voters()))
@@ -118,8 +118,9 @@ async def follow_nodes(
 async def describe_itself(
     gateway: Gateway, index: IndexReader, cluster: ClusterSettings, excess: ExcessCopyRemover
 ) -> NoReturn:
-    """Brings this node's row in the index up to its configuration, and marks it as gone, once it
-    has left and the cluster needs neither its blobs nor its vote.
+    """Keeps this node's row in the index consistent with its configuration.
+
+    Marks a leaving node as gone once the cluster needs neither its blobs nor its vote.
     """
     name = cluster.node_id
     choice = PlacementChoice(cluster.placement, cluster.copies)
@@ -130,15 +131,15 @@ async def describe_itself(
             with index.snapshot() as snapshot:
                 nodes = {node.name: node for node in cluster_nodes(snapshot)}
                 version, placement = cluster_version(snapshot), agreed_placement(snapshot)
-            address = str(cluster.members[name])  # which may have been found anew
+            address = str(cluster.members[name])  # discovery may have updated the address
             location = cluster.location
-            if version < _NESTED_FROM_VERSION:  # some nodes can't read more
+            if version < _NESTED_FROM_VERSION:  # older nodes cannot parse the host level
                 location = without_host(location)
             wanted = ChangeClusterNode(b"", name, address, location, cluster.weight)
             if name in nodes and begun_s is None:
                 begun_s = gateway.clock.monotonic_s()
             elif begun_s is not None and gateway.clock.monotonic_s() - begun_s > UNKNOWN_S_MAX:
-                begun_s = math.inf  # once is enough
+                begun_s = math.inf  # warn only once
                 _warn_of_unknown(cluster.members.keys() - nodes.keys())
             known = nodes.get(name)
             is_leaving = known is not None and known.state is NodeState.LEAVING
@@ -184,8 +185,8 @@ def _warn_of_other_placement(choice: PlacementChoice, agreed: PlacementChoice | 
 
 
 async def _is_needed(gateway: Gateway, index: IndexReader) -> bool:
-    """Whether this node is a voter, or hasn't left the cluster: a node that came back under its
-    name learns from the log how it left.
+    """Whether this node is still a voter or is not actually leaving. A node that rejoins under its
+    old name replays its earlier departure from the log.
     """
     if gateway.cluster is None:
         return False

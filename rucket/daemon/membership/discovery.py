@@ -1,15 +1,15 @@
-"""Discovery: finds the nodes of a cluster by ``cluster.discover``.
+"""Discovers the nodes of a cluster from ``cluster.discover``.
 
 ::
 
-    first start   look every second, until as many are found as are expected; nothing else is in the
-                  way of the start ──> state/members.json
-    later starts  state/members.json, with the addresses that one look shows
-    from then on  look every `LOOK_AGAIN_S`: a node that has moved ──> state/members.json
+    first start   poll every second until the expected number of nodes is found, and write
+                  state/members.json once all startup checks have passed
+    later starts  read state/members.json and refresh the addresses with a single query
+    at run time   poll every `LOOK_AGAIN_S` and write changed addresses to state/members.json
 
-Announcements never change the set of nodes: a cluster would lose its quorum by an accident of DNS.
-They do change addresses, also of nodes that were added later: each node proves its name by the
-secret.
+Discovery never changes the set of nodes, because a DNS mistake could otherwise cost the cluster its
+quorum. It does update addresses, including those of nodes that were added later. This is safe
+because each node authenticates with the cluster secret.
 """
 
 from __future__ import annotations
@@ -56,8 +56,8 @@ _log = get_logger(__name__)
 
 
 class FoundCluster(ClusterSettings):
-    """``[cluster]`` once its members are known. Where they are is read anew each time: the
-    maintenance process writes it down when one has moved.
+    """The ``[cluster]`` settings after discovery. Node addresses are read from the registry on each
+    access, because the maintenance process updates them when a node moves.
     """
 
     _register: MemberRegister | None = PrivateAttr(None)
@@ -66,10 +66,10 @@ class FoundCluster(ClusterSettings):
 
     @classmethod
     def of(cls, asked: ClusterSettings, members: Members, register: MemberRegister) -> FoundCluster:
-        """The same as `asked`, with nodes.
+        """Returns a copy of `asked` with the discovered nodes filled in.
 
         Raises:
-            ConfigurationError: they can't be a cluster, or this server isn't among them.
+            ConfigurationError: the nodes are not a valid cluster or do not include this server.
         """
         own = _own_name(asked.node_id, members)
         said = {
@@ -90,27 +90,27 @@ class FoundCluster(ClusterSettings):
     @override
     def members(self) -> Members:
         if self._register is None:
-            return super().members  # while it is being checked
+            return super().members  # during validation
         # An unreadable register is no reason to forget the addresses.
         with suppress(OperatingError):
             self._last = self._register.read() or self._last
         return self._last
 
     def write_down(self) -> None:
-        """Has later starts begin with these nodes, if this is the first. Durable on return.
+        """On the first start, durably records the discovered nodes for later starts.
 
         Raises:
-            OperatingError: the list of nodes can't be read or written.
+            OperatingError: the node registry cannot be read or written.
         """
         assert self._register is not None, "`of` makes it"
         if not self._register.read():
             self._register.write(self._last)
 
     def watch(self) -> MemberWatch:
-        """The watch for nodes whose address changes.
+        """Returns a watcher that detects changed node addresses.
 
         Raises:
-            ConfigurationError: as `build_finder`.
+            ConfigurationError: see `build_finder`.
         """
         assert self._asked is not None, "`of` makes it"
         assert self._register is not None, "`of` makes it"
@@ -118,12 +118,14 @@ class FoundCluster(ClusterSettings):
 
 
 def with_members(settings: Settings, clock: Clock, sleep: Callable[[float], None]) -> Settings:
-    """The same with the nodes of the cluster, where they are to find each other; a start with them
-    calls `write_members`. Blocks for `cluster.discover_timeout_s` at most, and a look.
+    """Returns the settings with the cluster's nodes filled in, if discovery is configured.
+
+    A server that starts with the result must call `write_members`. Blocks for at most
+    `cluster.discover_timeout_s` plus the duration of a query.
 
     Raises:
-        ConfigurationError: this server isn't among them, or a setting can't be used.
-        OperatingError: not all are found; or the list of nodes can't be read or written.
+        ConfigurationError: this server is not among the nodes, or a setting is invalid.
+        OperatingError: not all nodes were found, or the node registry cannot be accessed.
     """
     asked = settings.cluster
     if not asked.discover:
@@ -155,26 +157,26 @@ def with_members(settings: Settings, clock: Clock, sleep: Callable[[float], None
 
 
 def write_members(settings: Settings) -> None:
-    """Notes the nodes that `with_members` has found at the first start, for all later ones. The
-    data directory is locked, and nothing is in the way of the start any more.
+    """Records the nodes that `with_members` found on the first start. Call this with the data
+    directory locked, after all startup checks have passed.
 
     Raises:
-        OperatingError: the list of nodes can't be read or written.
+        OperatingError: the node registry cannot be read or written.
     """
     if isinstance(settings.cluster, FoundCluster):
         settings.cluster.write_down()
 
 
 def build_finder(cluster: ClusterSettings) -> MemberFinder:
-    """The finder that `cluster.discover` asks for.
+    """Builds the finder for `cluster.discover`.
 
     Raises:
-        ConfigurationError: a file that is needed for it can't be used.
+        ConfigurationError: a required file cannot be read.
     """
     source = parse_source(cluster.discover)
     if isinstance(source, Ec2Source):
         return Ec2Members(cluster.ec2.question(source.tag, source.value))
-    # Loaded where it is used: all processes would have it in their memory.
+    # Import lazily, so that the DNS library does not take up memory in every process.
     module = importlib.import_module("rucket.net.dns_members")
     server = cluster.dns_server_address
     finder: MemberFinder = module.DnsMembers(
@@ -190,10 +192,11 @@ def await_members(
     clock: Clock,
     sleep: Callable[[float], None],
 ) -> Members:
-    """All nodes, sorted, once two looks have shown the same ones, and as many as are expected.
+    """Polls until two consecutive queries return the same `expected` nodes, and returns them
+    sorted.
 
     Raises:
-        OperatingError: that didn't come to pass in time.
+        OperatingError: the timeout expired.
     """
     deadline_s = clock.monotonic_s() + timeout_s
     before: Members = {}
@@ -224,7 +227,7 @@ def await_members(
 
 
 class MemberWatch:
-    """Compares the announced addresses with the known ones."""
+    """Compares the advertised node addresses with the recorded addresses."""
 
     def __init__(self, finder: MemberFinder, register: MemberRegister) -> None:
         self._finder = finder
@@ -232,14 +235,14 @@ class MemberWatch:
         self._strangers: list[str] = []
 
     def look(self, added: Collection[str] = ()) -> Members:
-        """The nodes with their present addresses; written down if one has moved. Blocks.
+        """Returns the nodes with their current addresses, and records any changes. Blocks.
 
         Args:
-            added: the nodes that the cluster has. Nodes that came after the first start are written
-                down as well, as long as there are no more names than a start takes.
+            added: the cluster's current nodes. Nodes that joined after the first start are also
+                recorded, up to `NODE_COUNT_MAX` names in total.
 
         Raises:
-            OperatingError: the list of nodes can't be read or written.
+            OperatingError: the node registry cannot be read or written.
         """
         known = self._register.read()
         found, troubles = _look(self._finder)
@@ -273,7 +276,7 @@ class MemberWatch:
 
 
 async def follow_members(tasks: Tasks, watch: MemberWatch, index: IndexReader) -> NoReturn:
-    """Looks again and again whether a node of the cluster, by `index`, has another address."""
+    """Periodically checks whether any cluster node in `index` has changed its address."""
     while True:
         try:
             with index.snapshot() as snapshot:
@@ -286,7 +289,7 @@ async def follow_members(tasks: Tasks, watch: MemberWatch, index: IndexReader) -
 
 
 def _look(finder: MemberFinder) -> tuple[Members, list[str]]:
-    """The announced nodes that are valid, sorted, and the problems of the others."""
+    """Returns the valid advertised nodes in sorted order, and messages about invalid entries."""
     found = finder.find()
     members: Members = {}
     troubles = list(found.troubles)
@@ -302,11 +305,11 @@ def _look(finder: MemberFinder) -> tuple[Members, list[str]]:
 
 
 def _own_name(node_id: str, members: Members) -> str:
-    """The name of this server: as configured, else that of its host, else that of the node at an
-    address of this machine.
+    """Determines this server's node name. Uses `node_id` if it is set. Otherwise tries the host
+    name, and then the node whose address belongs to this machine.
 
     Raises:
-        ConfigurationError: it is none of them.
+        ConfigurationError: no discovered node matches.
     """
     host_name = socket.gethostname().partition(".")[0].lower()
     here = [] if node_id else [name for name, each in members.items() if _is_here(each.host)]
@@ -320,7 +323,7 @@ def _own_name(node_id: str, members: Members) -> str:
 
 
 def _is_here(host: str) -> bool:
-    """Whether an address is one of this machine's. Nothing is sent."""
+    """Whether an IP address belongs to this machine. Sends no packets."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     with socket.socket(family, socket.SOCK_DGRAM) as probe:
         try:
@@ -331,7 +334,7 @@ def _is_here(host: str) -> bool:
 
 
 def _place_to_listen(own: BindAddress) -> BindAddress:
-    """The address to listen on: the node's own, or all if that isn't one of this machine's."""
+    """Returns the node's own address, or the wildcard address if that address is not local."""
     if _is_here(own.host):
         return own
     return BindAddress("::" if ":" in own.host else "0.0.0.0", own.port)  # noqa: S104 - see above

@@ -1,4 +1,4 @@
-"""The leader's decision which nodes are out (`rucket.cluster.absences`)."""
+"""Runs the leader's decision to mark nodes as out (`rucket.cluster.absences`)."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ _logger = logging.getLogger(__name__)
 
 
 class OwnState(NamedTuple):
-    """What this node contributes to the decision.
+    """This node's inputs to the decision.
 
     Attributes:
-        room: the used and total space of its devices. Blocks.
-        has_storage: whether one of its devices accepts blobs. Blocks.
-        observer: publishes this node's view, so that the leader can ask for it.
+        room: returns the used and total space of the node's devices. Blocks.
+        has_storage: returns whether any of the node's devices accepts blobs. Blocks.
+        observer: publishes this node's view, so that the leader can request it.
     """
 
     room: Callable[[], Room]
@@ -115,7 +115,7 @@ def _reports(members: Members) -> dict[str, NodeReport | None]:
 
 
 def _fill(members: Members, own_room: Callable[[], Room]) -> float | None:
-    """How full the nodes are together that answer; None if none says. Blocks."""
+    """Returns the combined fill ratio of the reachable nodes, or None if it is unknown. Blocks."""
     rooms = [own_room()]
     for member in members.others:
         with suppress(DeviceError):

@@ -1,7 +1,8 @@
-"""Whether the index of this node shows what its cluster knows.
+"""Tracks whether this node's index has caught up with the cluster.
 
-A node that comes back goes through all states that the cluster had meanwhile. A node that removes
-copies by such a state, counting on those of others, meets nodes that count on its own.
+A returning node replays every state that the cluster went through in its absence. If it removed
+replicas based on such a stale state, it could rely on peers that are in turn relying on its
+replicas.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ AGE_S_MAX: Final = 10.0
 
 
 class CurrentIndex:
-    """Asks again and again, for callers that can't wait for an answer.
+    """Issues periodic read barriers on behalf of callers that cannot wait for a barrier.
 
     Args:
         refresh: called after each read barrier, to update whatever the callers derive from the
@@ -34,11 +35,11 @@ class CurrentIndex:
         self._seen_s = float("-inf")
 
     def __call__(self) -> bool:
-        """Whether it did, `AGE_S_MAX` ago at most. Doesn't block."""
+        """Whether the index was up to date within the last `AGE_S_MAX`. Does not block."""
         return self._gateway.clock.monotonic_s() - self._seen_s <= AGE_S_MAX
 
     async def watch(self) -> NoReturn:
-        """Asks, for ever."""
+        """Issues read barriers until cancelled."""
         tasks, cluster = self._gateway.tasks, self._gateway.cluster
         assert cluster is not None, "there are other nodes"
         while True:
@@ -48,5 +49,5 @@ class CurrentIndex:
                 self._refresh()
                 self._seen_s = asked_s
             except (OperatingError, TimeoutError):
-                pass  # it is out of date before long
+                pass  # the last successful check will soon expire
             await tasks.sleep(LOOK_S)

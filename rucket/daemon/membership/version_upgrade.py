@@ -1,4 +1,4 @@
-"""Raises the cluster version once every node of the cluster announces a newer one."""
+"""Raises the cluster version once every node announces support for a newer version."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _logger = logging.getLogger(__name__)
 async def raise_alone(
     store: Store, index: IndexReader, random: Random, version: int = NEWEST
 ) -> None:
-    """For a server on its own, which announces `version`."""
+    """Raises the cluster version of a standalone server to `version`."""
     with index.snapshot() as snapshot:
         current = cluster_version(snapshot)
     if current < version:
@@ -40,11 +40,11 @@ async def raise_alone(
 
 @dataclass(frozen=True, slots=True)
 class NodeOfCluster:
-    """The versions that a node knows.
+    """A node's knowledge of the cluster versions in use.
 
     Attributes:
-        versions: the cluster version that each other node announces, by its last hello.
-        version: that this node announces.
+        versions: the cluster version that each peer announced in its last handshake.
+        version: the cluster version that this node announces.
     """
 
     name: str
@@ -56,8 +56,8 @@ class NodeOfCluster:
 async def raise_with_others(
     tasks: Tasks, store: Store, index: IndexReader, random: Random, node: NodeOfCluster
 ) -> None:
-    """For a node of several: the leader proposes the version that it announces once all nodes
-    announce that, too. Returns when it counts.
+    """On the leader, proposes this node's version once all nodes announce it. Returns when that
+    version is active.
     """
     told: set[str] = set()
     while True:
@@ -93,8 +93,10 @@ async def raise_with_others(
 
 
 def _older_nodes(nodes: Iterable[ClusterNode], node: NodeOfCluster) -> set[str]:
-    """The nodes that don't announce the version of this one, or haven't since it was started. A
-    connected node counts before the cluster knows it; a node that has left no longer counts.
+    """Returns the nodes that have not announced this node's version since this node started.
+
+    The check includes connected nodes that are not yet in the index, and excludes nodes that have
+    left.
     """
     gone = {each.name for each in nodes if each.state is NodeState.GONE}
     needed = {each.name for each in nodes} | node.versions.keys()

@@ -1,9 +1,8 @@
-"""The access log: one line a request, cheap enough for every request.
+"""The request log, which writes a line per request at low cost.
 
-`AccessLog.write` formats into memory and never waits; `AccessLog.flush`, which may wait for whoever
-reads the log, is for a task of the caller, off the event loop, every `FLUSH_INTERVAL_S`. Between
-the two lies a bounded buffer: when the reader is too slow, lines are dropped and counted, and no
-request waits.
+`AccessLog.write` formats a line into a bounded buffer and never blocks. `AccessLog.flush` may block
+on the log's reader, so the caller runs it off the event loop every `FLUSH_INTERVAL_S`. If the
+reader is too slow, lines are dropped and counted, and requests are not delayed.
 """
 
 from __future__ import annotations
@@ -27,19 +26,19 @@ FLUSH_INTERVAL_S: Final = 0.1
 LINES_MAX: Final = 20_000
 TARGET_LENGTH_MAX: Final = 2048
 
-# Writes to a pipe up to this size aren't mixed with those of other processes (PIPE_BUF).
+# Pipe writes up to this size (PIPE_BUF) do not interleave with writes from other processes.
 _WRITE_SIZE_BYTES_MAX: Final = 4096
 
 _MS: Final = 1000
 
 
 class AccessLog:
-    """Lines about requests.
+    """Buffers and writes request log lines.
 
     Args:
-        clock: stamps what the log says of itself.
-        process: the name that every line carries.
-        pretty: lines for people; else JSON.
+        clock: provides the timestamp for warnings about dropped lines.
+        process: the process name to include in every line.
+        pretty: True for human-readable lines, False for JSON.
     """
 
     def __init__(
@@ -56,14 +55,14 @@ class AccessLog:
         self._encode = msgspec.json.Encoder().encode
 
     def write(self, request: RequestReport) -> None:
-        """Adds a line about `request`."""
+        """Buffers a line for `request`."""
         if len(self._lines) < LINES_MAX:
             self._lines.append(self._format(request))
         else:
             self._dropped += 1
 
     def flush(self) -> None:
-        """Writes out what has gathered; may wait for whoever reads the log."""
+        """Writes the buffered lines. May block on the log's reader."""
         dropped, self._dropped = self._dropped, 0
         if dropped:
             self._lines.append(self._dropped_line(dropped))
@@ -80,7 +79,7 @@ class AccessLog:
             self._write_out(chunk)
 
     def _write_out(self, lines: list[bytes]) -> None:
-        with contextlib.suppress(OSError):  # a log that can't be written doesn't stop the server
+        with contextlib.suppress(OSError):  # a logging failure must not stop the server
             os.write(self._descriptor, b"".join(lines))
 
     def _format_json(self, request: RequestReport) -> bytes:
@@ -115,7 +114,7 @@ class AccessLog:
         )
         if request.trace_id:
             line += f" trace_id={request.trace_id}"
-        # What a client sent must not look like a line of ours.
+        # Escape unprintable characters, so that client input cannot forge log lines.
         return f"{line if line.isprintable() else ascii(line)[1:-1]}\n".encode()
 
     def _dropped_line(self, count: int) -> bytes:

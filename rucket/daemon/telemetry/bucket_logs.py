@@ -1,7 +1,7 @@
-"""Access logs of buckets: written by a gateway process.
+"""Writes bucket access logs from a gateway process.
 
-Lines are made on the event loop, of many requests together, and written by a thread. Their backlog
-is bounded: further lines are dropped and counted, and no request waits.
+Lines are formatted in batches on the event loop and written by a thread. The buffer is bounded.
+When it is full, lines are dropped and counted, so requests are never delayed.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _logger = logging.getLogger(__name__)
 
 
 class BucketLogs:
-    """The log lines of one process's requests."""
+    """Buffers the bucket access log lines for the requests of this process."""
 
     def __init__(self, log: ServerAccessLog, writer: AccessLogWriter) -> None:
         self._log = log
@@ -36,7 +36,7 @@ class BucketLogs:
         self._is_failing = False
 
     def take(self, reports: Sequence[RequestReport]) -> None:
-        """Makes the lines of some requests."""
+        """Formats and buffers the log lines for a batch of requests."""
         try:
             lines = self._log.lines(reports)
         except OperatingError as error:
@@ -51,7 +51,7 @@ class BucketLogs:
         self._waiting_bytes += sum(map(len, lines))
 
     def flush(self) -> None:
-        """Writes the waiting lines. Blocks."""
+        """Writes the buffered lines. Blocks."""
         lines, self._waiting, self._waiting_bytes = self._waiting, [], 0
         try:
             if not lines:
@@ -64,7 +64,7 @@ class BucketLogs:
             self._note_dropped(lines, str(error))
 
     def close(self) -> None:
-        """Writes the rest. Blocks."""
+        """Writes the remaining lines and closes the spool file. Blocks."""
         self.flush()
         self._writer.finish()
 

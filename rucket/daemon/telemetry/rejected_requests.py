@@ -1,8 +1,7 @@
-"""Refused requests in the log, with the reason: a wrong secret, an unknown key, a clock.
+"""Logs why requests failed authentication, such as a wrong secret, an unknown key or clock skew.
 
-A client shows its users no more than a code, and they ask the operator. One line is enough for all
-requests of a key from an address that are refused for one reason within a while; it says how many
-came since the last one.
+Clients usually show only an error code, so their users ask the operator. Rejections with the same
+key, address and reason are logged once per interval, with a count of the suppressed requests.
 """
 
 from __future__ import annotations
@@ -17,10 +16,10 @@ if TYPE_CHECKING:
 
 LOG_INTERVAL_S: Final = 60.0
 KNOWN_MAX: Final = 1000
-"""More culprits at a time than that aren't told apart."""
+"""The maximum number of key, address and reason combinations that are tracked at once."""
 
 LINES_MAX: Final = 100
-"""Within `LOG_INTERVAL_S`: a client may try one key after the other."""
+"""The line limit per `LOG_INTERVAL_S`, because a client may try many different keys."""
 
 _REASONS: Final = {
     "SignatureDoesNotMatch": "the client's secret key is wrong, or a proxy changes its requests",
@@ -43,14 +42,14 @@ class _Culprit(NamedTuple):
 
 
 class RefusedRequests:
-    """Logs them."""
+    """Logs authentication failures with rate limiting."""
 
     def __init__(self) -> None:
-        self._told: dict[_Culprit, tuple[float, int]] = {}  # when, and how many came since
+        self._told: dict[_Culprit, tuple[float, int]] = {}  # last log time, requests since
         self._counted_from_s, self._line_count = 0.0, 0
 
     def take(self, report: RequestReport) -> None:
-        """A request is over."""
+        """Logs a finished request if it failed authentication."""
         if report.error_code not in _REASONS:
             return
         now_s = report.finished_ms / 1000
@@ -82,7 +81,7 @@ class RefusedRequests:
 
 
 def claimed_key(report: RequestReport) -> str:
-    """The access key that a request names, whether or not it is the sender's."""
+    """Returns the access key that a request claims, which may not belong to the sender."""
     found = _CREDENTIAL.search(report.headers.get("authorization", ""))
     key = (found[1] or found[2]) if found else report.access_key_id
     if not key and (in_url := _CREDENTIAL_IN_URL.search(report.target)):

@@ -1,4 +1,4 @@
-"""Hears of every request of a gateway process: for metrics, the access log and the error log."""
+"""Records every request of a gateway process in the metrics, the access logs and the error log."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from rucket.wire.s3.protocol.request_observer import RequestReport
 
 QUIET_OPERATIONS = frozenset({"Health"})
-"""Load balancers ask for them all the time: neither the log nor traces have them."""
+"""Operations that are neither logged nor traced, because load balancers send them constantly."""
 
 _REPORTS_TOGETHER = 64
 
@@ -31,8 +31,8 @@ class RequestRecorder(RequestObserver):
     """The `RequestObserver` of a gateway process.
 
     Args:
-        log_requests: whether there is an access log; health checks never are in it.
-        bucket_logs: the logs that buckets have of their own.
+        log_requests: whether to write the request log. Health checks are never logged.
+        bucket_logs: the writer for bucket access logs.
     """
 
     def __init__(
@@ -52,8 +52,8 @@ class RequestRecorder(RequestObserver):
             self._record()
 
     def _record(self) -> None:
-        """Counts and logs the gathered requests: cheaper one after the other than each between two
-        requests, when the processor has other code and data at hand.
+        """Counts and logs the buffered requests. Processing them in a batch is cheaper than doing
+        so between requests, because the code and data stay in the CPU cache.
         """
         reports, self._reports = self._reports, []
         for report in reports:
@@ -76,7 +76,7 @@ class RequestRecorder(RequestObserver):
         _logger.error("%s failed, request id %s", operation, request_id, exc_info=error)
 
     async def run(self, tasks: Tasks) -> NoReturn:
-        """Writes out the gathered requests, now and then, until it is cancelled."""
+        """Periodically flushes the buffered requests, until cancelled."""
         folded_s = self._clock.monotonic_s()
         while True:
             await tasks.sleep(FLUSH_INTERVAL_S)
@@ -92,7 +92,7 @@ class RequestRecorder(RequestObserver):
         self._bucket_logs.flush()
 
     def close(self) -> None:
-        """Writes out the rest."""
+        """Flushes the remaining requests."""
         self._record()
         self._metrics.fold()
         if self._access_log is not None:

@@ -1,4 +1,4 @@
-"""Traces of requests, in a gateway process.
+"""Request tracing in a gateway process.
 
 ::
 
@@ -6,8 +6,8 @@
                                               ├─ `CopiesClient`  ──> `trace_nodes` of another node
                                               └─ `RegionClient`  ──> another region
 
-Each arrow is a span below the request's; `rucket.daemon.telemetry.span_export` sends them. Without
-``[tracing]`` nothing of this is there.
+Each arrow is a child span of the request's span. `rucket.daemon.telemetry.span_export` exports the
+spans. None of this is installed without a ``[tracing]`` section.
 """
 
 from __future__ import annotations
@@ -45,18 +45,18 @@ _SERVER_ERROR: Final = 500
 
 
 class RequestTracing:
-    """The tracing of requests in a gateway process."""
+    """Adds tracing to the applications and the request observer of a gateway process."""
 
     def __init__(self, settings: Settings, gateway: Gateway) -> None:
         self._include_keys = settings.tracing.include_keys
         self._tracer, self.delivery = build_tracer(settings, gateway)
 
     def observe(self, observer: RequestObserver) -> RequestObserver:
-        """`observer`, with the trace that each request belongs to."""
+        """Wraps `observer` so that each report includes the request's trace ID."""
         return _TracedRequests(observer, include_keys=self._include_keys)
 
     def trace_clients(self, application: Application) -> Application:
-        """The application for clients, to which `observe` belongs."""
+        """Wraps the client-facing application. Its observer must be wrapped by `observe`."""
 
         async def answer(scope: Scope, receive: Receive, send: Send) -> None:
             is_forwarded = scope.get(IS_FORWARDED, False)
@@ -76,8 +76,8 @@ class RequestTracing:
         return answer
 
     def trace_nodes(self, application: Application, name: str) -> Application:
-        """The application for other nodes or regions: a call for a request that is traced there
-        becomes a span called `name`.
+        """Wraps the application for peer nodes or regions. Each call that is part of a remote trace
+        becomes a span named `name`.
         """
 
         async def answer(scope: Scope, receive: Receive, send: Send) -> None:
@@ -107,17 +107,17 @@ class RequestTracing:
 
 
 def build_request_tracing(settings: Settings, gateway: Gateway) -> RequestTracing | None:
-    """None unless the operator asks for traces."""
+    """Builds request tracing, or returns None if tracing is disabled."""
     return RequestTracing(settings, gateway) if settings.tracing.is_on else None
 
 
 def _header(scope: Scope, name: bytes) -> str:
-    """The value; of a repeated header none can be right."""
+    """Returns a header's value. Repeated headers are joined, which makes the value invalid."""
     return ",".join(str(value, "latin-1") for found, value in scope["headers"] if found == name)
 
 
 class _TracedRequests(RequestObserver):
-    """Ends the spans of requests, and logs the traces that they belong to."""
+    """Ends the span of each request and adds the trace ID to its log lines."""
 
     def __init__(self, observer: RequestObserver, *, include_keys: bool) -> None:
         self._observer = observer
@@ -142,7 +142,7 @@ class _TracedRequests(RequestObserver):
         if self._include_keys:
             span.attributes["url.path"] = report.target.partition("?")[0]
         is_failure = report.status >= _SERVER_ERROR or not report.status
-        if report.error_code and not is_failure:  # the client's mistake
+        if report.error_code and not is_failure:  # a client error
             span.attributes["error.type"] = report.error_code
         span.end(report.error_code or str(report.status) if is_failure else "")
         self._observer.finished(msgspec.structs.replace(report, trace_id=span.trace_id))
@@ -158,7 +158,7 @@ class _TracedRequests(RequestObserver):
 
 
 class TracedCommits(Commits, Cluster):
-    """The way to the node, with a span for each wait."""
+    """Wraps the connection to the node process and records a span for each call."""
 
     def __init__(self, commits: RemoteCommits) -> None:
         self._commits = commits

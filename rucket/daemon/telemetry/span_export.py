@@ -1,4 +1,4 @@
-"""The way of spans from a process to the collector that ``[tracing]`` names."""
+"""Exports a process's spans to the collector configured in ``[tracing]``."""
 
 from __future__ import annotations
 
@@ -28,17 +28,17 @@ _logger = logging.getLogger(__name__)
 
 
 class SpanDelivery:
-    """Sends spans that are over to the collector."""
+    """Sends finished spans to the collector."""
 
     def __init__(self, queue: SpanQueue, collector: TraceCollector, metrics: TraceMetrics) -> None:
         self._queue = queue
         self._collector = collector
         self._metrics = metrics
-        self._tasks = AsyncioTasks(1)  # of its own: a collector may take its time
+        self._tasks = AsyncioTasks(1)  # a dedicated thread, because the collector may be slow
         self._trouble = ""
 
     async def run(self) -> NoReturn:
-        """Sends the waiting spans, now and then, until it is cancelled."""
+        """Periodically sends the queued spans, until cancelled."""
         pause_s = SEND_INTERVAL_S
         while True:
             await self._tasks.sleep(pause_s)
@@ -46,18 +46,18 @@ class SpanDelivery:
             pause_s = SEND_INTERVAL_S if is_taken else min(2 * pause_s, _RETRY_S_MAX)
 
     async def close(self) -> None:
-        """Sends the rest, if that is quickly done."""
+        """Sends the remaining spans, giving up after a short timeout."""
         with suppress(TimeoutError):
             await self._tasks.within(_LAST_S_MAX, self.send_all())
             self._tasks.close()
             self._collector.close()
 
     async def send_all(self) -> bool:
-        """Sends the waiting spans; returns whether the collector has answered."""
+        """Sends the queued spans and returns whether the collector responded."""
         return await self._tasks.run_blocking(self._send_all)
 
     def _send_all(self) -> bool:
-        # On the one thread there is, to its end: so nothing is sent twice when `run` is cancelled.
+        # This runs to completion on the only thread, so cancelling `run` cannot duplicate spans.
         self._metrics.add("dropped", self._queue.take_dropped_count())
         while spans := self._queue.first(SPANS_PER_MESSAGE_MAX):
             try:
@@ -72,7 +72,7 @@ class SpanDelivery:
         return True
 
     def _note(self, trouble: str) -> None:
-        """Logs that spans aren't taken, and that they are again; not each time."""
+        """Logs when the collector starts rejecting spans and when it recovers."""
         if trouble and not self._trouble:
             _logger.warning("tracing: %s takes no spans: %s", self._collector.host, trouble)
         elif self._trouble and not trouble:
@@ -81,7 +81,7 @@ class SpanDelivery:
 
 
 def build_tracer(settings: Settings, gateway: Gateway) -> tuple[Tracer, SpanDelivery]:
-    """The tracer of a process, and the delivery of its spans."""
+    """Builds a process's tracer and span exporter."""
     tracing, cluster = settings.tracing, settings.cluster
     queue = SpanQueue()
     resource = {
@@ -96,8 +96,8 @@ def build_tracer(settings: Settings, gateway: Gateway) -> tuple[Tracer, SpanDeli
 
 
 def trace_background_work(settings: Settings, gateway: Gateway) -> SpanDelivery | None:
-    """Has calls to other servers begin traces, in the present task and those that it spawns; None
-    unless the operator asks for it.
+    """Lets outgoing calls start traces in the current task and the tasks that it spawns. Returns
+    None if tracing is disabled.
     """
     if not settings.tracing.is_on:
         return None

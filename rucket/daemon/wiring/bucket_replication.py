@@ -1,4 +1,4 @@
-"""Bucket replication, in the maintenance process: a follower of the log for each target."""
+"""Builds bucket replication for the maintenance process, with a log follower for each target."""
 
 from __future__ import annotations
 
@@ -27,17 +27,19 @@ if TYPE_CHECKING:
     from rucket.service.gateway import Gateway
 
 LARGE_OBJECTS_AT_ONCE: Final = 2
-"""The number of large objects that are sent to a target beside the others."""
+"""The number of large objects that are sent to a target concurrently with small objects."""
 
 
 def build_replication(
     settings: Settings, gateway: Gateway, resources: JobResources
 ) -> tuple[list[Job], list[BacklogWatch]]:
-    """The jobs that replicate to this server's own buckets and to each configured target, and warn
-    of rules for unknown ones; and the watches of their backlogs.
+    """Builds the replication jobs and their backlog monitors.
+
+    The jobs replicate to local buckets and to each configured target. A further job warns about
+    rules that refer to unknown targets.
 
     Raises:
-        ConfigurationError: a target's certificates can't be read.
+        ConfigurationError: a target's CA file cannot be loaded.
     """
     chosen, metrics = settings.replication, ReplicationMetrics()
     throttle = Throttle(gateway.clock, SystemThreads(), chosen.max_bytes_per_s)
@@ -46,7 +48,7 @@ def build_replication(
         name = "" if target is None else target.name
         large_count = 0 if target is None else LARGE_OBJECTS_AT_ONCE
         tails = resources.open_log(), resources.open_log()
-        # Of its own: a target may be slow.
+        # Each target has a dedicated thread pool, because a target may be slow.
         thread_count = 1 if target is None else chosen.objects_at_once + large_count + 1
         tasks = settings.tracing.make_tasks(thread_count)
         place: ReplicaTarget = LocalTarget(gateway)

@@ -1,9 +1,11 @@
-"""Puts the parts together. The one module that knows every layer: it decides which port is which.
+"""Wires the components together and chooses the implementation of each port.
 
-node          Store over Wal and SqliteIndex, behind CommitServer
-gateway       the S3 application over RemoteCommits, SqliteIndexReader and NodeBlobs
-maintenance   the collection of garbage over the same three, the scrubber, checkpoints, compaction
-              and events
+::
+
+    node          Store on Wal and SqliteIndex, served by CommitServer
+    gateway       the S3 application on RemoteCommits, SqliteIndexReader and NodeBlobs
+    maintenance   garbage collection, scrubbing, checkpoints, compaction and event delivery,
+                  on the same three components
 """
 
 from __future__ import annotations
@@ -125,21 +127,21 @@ if TYPE_CHECKING:
 
 _NODE_THREAD_COUNT = 4
 _GATEWAY_THREAD_COUNT = 8
-_MAINTENANCE_THREAD_COUNT = 8  # one for each job: a slow device holds up only its own
+_MAINTENANCE_THREAD_COUNT = 8  # a thread per job, so a slow device blocks only its job
 _LEASE_NAME_SIZE_BYTES = 8
 _MS_PER_S = 1000
 _SECONDS_PER_DAY = 24 * 60 * 60
-_STRUCTURE_CHECKED_BYTES_MAX = 1 << 30  # a few seconds, which can't be slowed down
+_STRUCTURE_CHECKED_BYTES_MAX = 1 << 30  # takes a few seconds and cannot be throttled
 
 
 @dataclass(frozen=True, slots=True)
 class NodeParts:
-    """The node process.
+    """The components of the node process.
 
     Attributes:
-        blobs: nothing but a look at whether there are any.
-        is_synced_later: whether a power cut may take acknowledged writes from the log.
-        member: the log as it is shared with others; None for a node on its own.
+        blobs: used only to check whether any blobs exist.
+        is_synced_later: whether a power failure can lose acknowledged writes from the log.
+        member: the replicated log, or None on a standalone server.
     """
 
     disk: OsDisk
@@ -156,21 +158,20 @@ class NodeParts:
     reserve: Reserve
 
     def begin_with_seed(self) -> None:
-        """Replaces log and index by a checkpoint that another node has sent, if there is one. To be
-        called before anything else. Blocks.
+        """Installs a snapshot received from another node, if there is one, in place of the log and
+        the index. Call this before any other method. Blocks.
 
         Raises:
-            CorruptionError: it isn't what was written.
+            CorruptionError: the snapshot is corrupt.
         """
         if self.member is not None:
             begin_with_seed(self.disk, self.member.places, self.index, SystemRandom())
 
     def open(self) -> int:
-        """Opens the log and recovers; returns how many records were replayed. Blocks.
+        """Opens the log, runs recovery and returns the number of replayed records. Blocks.
 
         Raises:
-            CorruptionError: log or index aren't what was written, or have lost something. Nothing
-                was changed.
+            CorruptionError: the log or the index is corrupt or incomplete. Nothing was changed.
         """
         self._refuse_emptied_log()
         if self.member is None:
@@ -185,8 +186,8 @@ class NodeParts:
         return self.store.recover(self._known_durable())
 
     def _fill_new_index(self) -> None:
-        """Begins with a checkpoint where a damaged index was set aside, and the log doesn't go back
-        to the first command.
+        """Loads a checkpoint into an empty index if the log does not start at the first record.
+        This happens after a corrupt index was set aside.
         """
         with self.index.snapshot() as snapshot:
             applied, _ = applied_position(snapshot)
@@ -197,8 +198,10 @@ class NodeParts:
                 source.fill(transaction, extent)
 
     def _refuse_emptied_log(self) -> None:
-        """A log that was ever written has a segment. So a data directory that has lost its log
-        isn't taken for a new one. No gateway writes a blob before there is a bucket.
+        """Refuses to treat a data directory that has lost its log as a new directory.
+
+        A log that was ever written has a segment. Blobs also prove that a log existed, because no
+        gateway writes a blob before a bucket has been created.
         """
         if segment_names(self.disk, self.directory.log):
             return
@@ -219,8 +222,9 @@ class NodeParts:
             )
 
     def _known_durable(self) -> int:
-        """A record that is known to have been durable in the log: the newest that a checkpoint
-        shows. If the log is synced later, it was synced before the next checkpoint.
+        """Returns the position of the newest checkpoint whose records were durable in the log.
+
+        With deferred syncs, the log is only known to be synced up to the second newest checkpoint.
         """
         checkpoints = list_checkpoints(self.disk, self.directory.checkpoints)
         if self.is_synced_later:
@@ -229,7 +233,9 @@ class NodeParts:
 
 
 def build_node(settings: Settings, row_stamps: RowStamps) -> NodeParts:
-    """Makes the data directory where it is missing, and the node over it; nothing runs yet."""
+    """Creates the data directory if necessary and builds the node's components without starting
+    them.
+    """
     disk, clock, random = OsDisk(), SystemClock(), SystemRandom()
     directory = settings.storage.directory
     reserve = Reserve(disk, directory.root)
@@ -300,7 +306,7 @@ def build_node(settings: Settings, row_stamps: RowStamps) -> NodeParts:
 
 @dataclass(frozen=True, slots=True)
 class GatewayParts:
-    """A gateway process, or the maintenance process: both work through the node."""
+    """The components of a gateway or maintenance process. Both are clients of the node process."""
 
     gateway: Gateway
     tasks: AsyncioTasks
@@ -311,7 +317,7 @@ class GatewayParts:
 
 
 def build_gateway(settings: Settings, row_stamps: RowStamps) -> GatewayParts:
-    """The parts of a gateway process; the node has prepared the data directory."""
+    """Builds a gateway process. The node must already have prepared the data directory."""
     sync = settings.storage.sync
     return _build_client(
         settings, row_stamps, _GATEWAY_THREAD_COUNT, sync.strategy(sync.data), answers_requests=True
@@ -323,27 +329,28 @@ def build_maintenance(
     row_stamps: RowStamps | None,
     thread_count: int = _MAINTENANCE_THREAD_COUNT,
 ) -> GatewayParts:
-    """The parts of the maintenance process; the node has prepared the data directory. Its writes
-    are always synced: nothing that was durable becomes less so. Without `row_stamps`, by which the
-    node announces changes, no rows are remembered.
+    """Builds the maintenance process. The node must already have prepared the data directory.
+
+    Maintenance always syncs its writes, so that moving data never reduces its durability. Row
+    caching is disabled without `row_stamps`, through which the node announces changes.
     """
     return _build_client(settings, row_stamps, thread_count, ALWAYS, answers_requests=False)
 
 
 def build_lease(settings: Settings) -> LeaseFile:
-    """The lease by which a gateway process publishes its read floor."""
+    """Builds the file in which a gateway publishes its garbage collection watermark."""
     name = f"gateway-{SystemRandom().token_bytes(_LEASE_NAME_SIZE_BYTES).hex()}"
     return LeaseFile(OsDisk(), settings.storage.directory.leases, name)
 
 
 def build_leases(settings: Settings) -> LeaseFiles:
-    """The reports of all gateway processes, for the maintenance process."""
+    """Builds the reader for the garbage collection watermarks of all gateway processes."""
     silence_s_max = settings.storage.garbage.reader_lease_s
     return LeaseFiles(OsDisk(), settings.storage.directory.leases, SystemClock(), silence_s_max)
 
 
 def build_bucket_logs(settings: Settings, gateway: Gateway) -> BucketLogs:
-    """The writer of buckets' access logs, in a gateway process."""
+    """Builds the writer of bucket access logs for a gateway process."""
     directory, logs = settings.storage.directory, settings.storage.access_logs
     limits = SpoolLimits(logs.interval_s, logs.object_size_bytes, logs.backlog_bytes_max)
     writer = AccessLogWriter(OsDisk(), directory.access_logs, gateway.clock, gateway.random, limits)
@@ -351,7 +358,7 @@ def build_bucket_logs(settings: Settings, gateway: Gateway) -> BucketLogs:
 
 
 def build_log_delivery(settings: Settings, gateway: Gateway) -> LogDelivery:
-    """The delivery of access logs, in the maintenance process."""
+    """Builds the access log delivery for the maintenance process."""
     spool = AccessLogSpool(OsDisk(), settings.storage.directory.access_logs)
     return LogDelivery(gateway, spool, AccessLogMetrics())
 
@@ -364,8 +371,8 @@ def build_scrubber(
     resources: JobResources,
     index_repair: IndexRepairer,
 ) -> Scrubber:
-    """The scrubber, in the maintenance process. `replace` is that of `ScrubPorts`: None for a
-    server on its own.
+    """Builds the scrubber for the maintenance process. `replace` is passed to `ScrubPorts` and is
+    None on a standalone server.
     """
     directory, index = resources.directory, resources.open_index()
     devices = open_node_devices(directory, settings.storage, has_others=settings.cluster.is_on)
@@ -389,14 +396,12 @@ def build_scrubber(
 
 
 def _share_of(name: str) -> float:
-    """A number from 0 to 1 for each name, spread evenly."""
+    """Hashes a name to a uniformly distributed number between 0 and 1."""
     return int.from_bytes(hashlib.sha256(name.encode()).digest()[:4], "big") / (1 << 32)
 
 
 def build_events(settings: Settings, parts: GatewayParts, resources: JobResources) -> Job:
-    """The delivery of events, in the maintenance process; or the end of it, if none are to be
-    delivered.
-    """
+    """Builds the event delivery job, or a job that ends delivery if no sink is configured."""
     events, gateway, directory = settings.events, parts.gateway, resources.directory
     cursors = LogCursors(OsDisk(), directory.log_cursors)
     if events.sink == "none":
@@ -412,7 +417,7 @@ def build_events(settings: Settings, parts: GatewayParts, resources: JobResource
     )
     index, tail = resources.open_index(), resources.open_log()
     webhook = resources.keep(Webhook(target))
-    tasks = resources.keep(AsyncioTasks(1))  # of its own: a sink may take its time
+    tasks = resources.keep(AsyncioTasks(1))  # a dedicated thread, because the sink may be slow
     log = tail if parts.cluster is None else ClusterLog(tail, parts.cluster.members)
     follower = LogFollower(
         EVENTS, FollowerPorts(index, log, gateway.commits, tasks, gateway.clock, gateway.random)
@@ -420,17 +425,19 @@ def build_events(settings: Settings, parts: GatewayParts, resources: JobResource
     delivery = EventDelivery(
         follower, webhook, EventMetrics(), tasks, events.records_per_message_max
     )
-    # Where an earlier release has left off; a single server may go back to that one.
+    # Earlier releases store the position in a file. Keep that file while a standalone server can
+    # still be rolled back.
     keeps_file = parts.cluster is None and identity.format_version < NOTED_FROM_VERSION
     take_along = partial(follower.take_along, cursors, keeps_file=keeps_file)
     return delivery.job(events.poll_interval_ms / _MS_PER_S, take_along)
 
 
 def build_rotation(settings: Settings, gateway: Gateway) -> Job | None:
-    """Brings data keys under the active master key. None if none is encrypted under a previous one.
+    """Builds the job that rewraps data keys under the active master key. Returns None if no
+    previous master key is in use.
 
     Raises:
-        OperatingError: the list of the keys in use can't be read.
+        OperatingError: the key registry cannot be read.
     """
     ring = gateway.encryption.ring
     if ring is None:
@@ -446,7 +453,7 @@ def build_rotation(settings: Settings, gateway: Gateway) -> Job | None:
 def build_compactions(
     settings: Settings, parts: GatewayParts, throttle: Throttle, resources: JobResources
 ) -> list[Job]:
-    """The jobs that free space: compaction, and emptying of devices, if there are such."""
+    """Builds the jobs that free space: compaction and, if any device is draining, the drain job."""
     devices, index = parts.devices, resources.open_index()
     metrics = PackedMetrics()
 
@@ -477,7 +484,7 @@ def build_compactions(
 def _build_drain(
     settings: Settings, parts: GatewayParts, throttle: Throttle, resources: JobResources
 ) -> Job:
-    """The job that empties devices, paced as compaction is."""
+    """Builds the job that drains devices, which is throttled in the same way as compaction."""
     index, metrics = resources.open_index(), DrainMetrics()
     drains = [
         DrainOfDevice(
@@ -506,7 +513,8 @@ def _build_client(
     clock, random = SystemClock(), SystemRandom()
     directory = settings.storage.directory
     is_traced = answers_requests and settings.tracing.is_on
-    # Calls that wait for one of several devices leave threads for calls to the others.
+    # With several devices, limit each device's queue so that a stalled device cannot occupy every
+    # request slot.
     has_several = len(settings.storage.devices) > 1
     waiting_count_max = settings.server.requests_in_flight_max * 3 // 4 if has_several else math.inf
     make_tasks = settings.tracing.make_tasks if answers_requests else AsyncioTasks

@@ -1,4 +1,4 @@
-"""Checkpoints of the index: the parts that the maintenance process has for them."""
+"""Builds the index checkpoint job for the maintenance process."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ _WAL_SUFFIX: Final = "-wal"
 
 
 class CheckpointEndedError(OperatingError):
-    """The process ends; the checkpoint is made another time."""
+    """The checkpoint was abandoned because the process is stopping. It will be retried later."""
 
 
 def _file_size_bytes(path: str) -> int:
-    """The size of a file; 0 where there is none."""
+    """Returns the size of a file, or 0 if it does not exist."""
     try:
         return os.stat(path).st_size  # noqa: PTH116 -- as a string it came
     except OSError:
@@ -41,10 +41,10 @@ def _file_size_bytes(path: str) -> int:
 
 
 class CheckpointPace:
-    """Slows a thread down to a rate, and ends it when the process ends.
+    """Throttles the checkpoint thread and interrupts it when the process stops.
 
-    SQLite's WAL can't begin anew while a checkpoint is made, and grows by all writes meanwhile.
-    Beyond `INDEX_WAL_BYTES_MAX` the checkpoint no longer keeps to the rate.
+    SQLite cannot reset its WAL during a checkpoint, so the WAL grows with every write. Throttling
+    is suspended once the WAL exceeds `INDEX_WAL_BYTES_MAX`.
     """
 
     def __init__(self, index_path: str, bytes_per_s_max: int, throttle: Throttle) -> None:
@@ -54,11 +54,11 @@ class CheckpointPace:
         self._ended = threading.Event()
 
     def end(self) -> None:
-        """Has the thread raise at its next step. From any thread."""
+        """Makes the checkpoint thread raise at its next step. Thread-safe."""
         self._ended.set()
 
     def __call__(self, size_bytes: int) -> None:
-        """Waits for as long as so many bytes may take.
+        """Sleeps for the time that `size_bytes` take at the permitted rate.
 
         Raises:
             CheckpointEndedError: `end` was called.
@@ -72,11 +72,11 @@ class CheckpointPace:
 def build_checkpoints(
     settings: Settings, commits: Commits, throttle: Throttle, resources: JobResources
 ) -> Job:
-    """The job that makes checkpoints, with a thread of its own."""
+    """Builds the checkpoint job, which has a dedicated thread."""
     disk, wal, directory = OsDisk(), settings.storage.wal, resources.directory
     index, tasks = resources.open_index(), resources.keep(AsyncioTasks(1))
     pace = CheckpointPace(directory.index, wal.checkpoint_max_bytes_per_s, throttle)
-    resources.callback(pace.end)  # of the checkpoint that is being made
+    resources.callback(pace.end)  # interrupts a checkpoint in progress
     return Checkpointing(
         wal.checkpoint_log_bytes,
         CheckpointKeeper(disk, directory.checkpoints, index, pace),

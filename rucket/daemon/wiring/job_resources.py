@@ -1,4 +1,4 @@
-"""Connections and threads of background jobs, closed together when their process ends."""
+"""Owns the connections and threads of background jobs, and closes them when the process stops."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class Closable(Protocol):
-    """Has to be closed in the end."""
+    """A resource that must be closed."""
 
     def close(self) -> None: ...  # noqa: D102 -- see the class
 
@@ -23,21 +23,23 @@ C = TypeVar("C", bound=Closable)
 
 
 class JobResources(ExitStack):
-    """The last one is closed first: so a job opens what its threads use before the threads."""
+    """Closes resources in reverse order, so a job must register its threads after their
+    resources.
+    """
 
     def __init__(self, directory: DataDirectory) -> None:
         super().__init__()
         self.directory = directory
 
     def keep(self, resource: C) -> C:
-        """Has it closed in the end."""
+        """Registers `resource` to be closed, and returns it."""
         self.callback(resource.close)
         return resource
 
     def open_index(self) -> SqliteIndexReader:
-        """An index connection of its own, for a job that reads in threads."""
+        """Opens a dedicated index connection for a job that reads from worker threads."""
         return self.keep(SqliteIndexReader(self.directory.index))
 
     def open_log(self) -> LogTail:
-        """The log, to be read by one job."""
+        """Opens a dedicated log reader for a job."""
         return self.keep(LogTail(OsDisk(), self.directory.log))

@@ -1,4 +1,4 @@
-"""The HTTP servers of a gateway process: what is alike in those for clients, nodes and regions."""
+"""Setup shared by a gateway's HTTP servers for clients, nodes and regions."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _HEAD_SIZE_BYTES_MAX: Final = 8 * 1024
 
 
 def refuse_head(error: RefusedHeadError) -> tuple[HeaderPairs, bytes]:
-    """The answer to a request whose head can't be read."""
+    """Builds the response to a request with malformed headers."""
     return render_refused_head(error.status, error.reason)
 
 
@@ -36,11 +36,11 @@ async def serve_nodes(
     idle_s: float,
     send_timeout_s: float,
 ) -> HttpServer:
-    """Answers other nodes or regions from now on; all gateway processes share the port.
+    """Starts serving requests from other nodes or regions. All gateway processes share the port.
 
     Args:
-        tls: for servers; demands a certificate.
-        idle_s: for which a connection may stay without a request.
+        tls: a server context that requires a client certificate.
+        idle_s: the idle timeout of a connection.
     """
     limits = HttpLimits(
         connection_count_max=settings.server.max_connections,

@@ -1,9 +1,9 @@
-"""Replication to other regions: the parts that a server with ``[geo]`` has for it.
+"""Builds the multi-region replication components of a server with a ``[geo]`` section.
 
 ::
 
-    gateway       `serve_regions` ──> takes in changes of other regions
-    maintenance   `build_streams` ──> sends each of them the changes of this one
+    gateway       `serve_regions` ──> receives changes from other regions
+    maintenance   `build_streams` ──> sends local changes to each other region
 """
 
 from __future__ import annotations
@@ -41,11 +41,11 @@ _MESSAGE_THREAD_COUNT: Final = 32
 _REQUEST_THREAD_COUNT: Final = 64
 _PURPOSE: Final = "regions"
 _BURST_S: Final = 0.25
-"""Small messages don't wait."""
+"""The burst allowance, which lets small messages pass the throttle without delay."""
 
 
 def identity_of_region(settings: Settings) -> MemberIdentity:
-    """The identity that this region shows others."""
+    """Returns the TLS identity that this region presents to other regions."""
     secret = settings.geo.secret
     assert secret is not None, "regions have one"
     return MemberIdentity(
@@ -58,7 +58,7 @@ def identity_of_region(settings: Settings) -> MemberIdentity:
 
 
 def connect_regions(settings: Settings) -> dict[str, RegionClient]:
-    """The ways to all other regions, by name."""
+    """Creates a client for each other region, by name."""
     if not settings.geo.is_on:
         return {}
     tls = identity_of_region(settings).client
@@ -94,10 +94,10 @@ def build_peers(settings: Settings, clients: Mapping[str, RegionClient]) -> list
 async def serve_regions(
     settings: Settings, gateway: Gateway, s3: Application, tracing: RequestTracing | None
 ) -> HttpServer:
-    """Answers other regions from now on; all gateway processes share the port.
+    """Starts serving requests from other regions. All gateway processes share the port.
 
     Args:
-        s3: answers the requests that they hand on.
+        s3: the application that handles forwarded client requests.
     """
     application: Application = RegionsApp(gateway, s3)
     if tracing is not None:
@@ -113,7 +113,7 @@ async def serve_regions(
 
 
 class StreamParts(NamedTuple):
-    """The stream to one other region, in the maintenance process."""
+    """The replication stream to a peer region, which runs in the maintenance process."""
 
     region: str
     stream: RegionStream
@@ -123,8 +123,8 @@ class StreamParts(NamedTuple):
 def build_streams(
     settings: Settings, gateway: Gateway, resources: JobResources
 ) -> list[StreamParts]:
-    """The streams to all other regions; none for a region on its own. Each has threads and
-    connections of its own: it may have to wait long.
+    """Builds a stream for each peer region. Each stream has dedicated threads and connections,
+    because it may block for a long time.
     """
     clients = connect_regions(settings)
     if not clients:

@@ -1,9 +1,9 @@
-"""Replicas and fragments of a cluster: the parts that a server with ``[cluster]`` has for them.
+"""Builds the blob replication and repair components of a server with a ``[cluster]`` section.
 
 ::
 
-    gateway       `connect_cluster` ──> `ReplicatedBlobs` over the own blobs, for all requests
-                  `serve_copies`   ──> the own blobs, for the other nodes
+    gateway       `connect_cluster` ──> `ReplicatedBlobs` on the local blobs, for all requests
+                  `serve_copies`    ──> serves the local blobs to peers
     maintenance   `connect_cluster` ──> `ReplicatedBlobs`, `floor_of_all`, `build_replica_repair`
 """
 
@@ -72,10 +72,10 @@ _COUNTING_BYTES_PER_S: Final = 64 * 1024 * 1024
 
 @dataclass(frozen=True, slots=True)
 class ClusterParts:
-    """The parts of a process that use other nodes of the cluster.
+    """The components through which a process reaches its peer nodes.
 
     Attributes:
-        members: the ways to them, and the placement of blobs.
+        members: the peer clients and the blob placement.
     """
 
     settings: ClusterSettings
@@ -83,22 +83,22 @@ class ClusterParts:
     members: Members
 
     def update(self, known: KnownCluster) -> None:
-        """Takes note of all nodes and of their placement rules; doesn't block."""
+        """Updates the node list and the placement rules. Does not block."""
         self.members.is_moving = known.is_moving
         for unused in self.members.update(known.nodes, known.policy):
             assert isinstance(unused, CopiesClient), "it was made here"
             SystemThreads().start(unused.close, f"close-{unused.name}")
 
     def close(self) -> None:
-        """Ends the connections."""
+        """Closes the connections to all peers."""
         for member in self.members.update(()):
             assert isinstance(member, CopiesClient), "it was made here"
             member.close()
 
 
 def connect_cluster(settings: ClusterSettings, index: IndexReader | None) -> ClusterParts | None:
-    """The ways to all other nodes, for a process; to be closed in the end. None for a server on its
-    own.
+    """Creates this process's clients for all peers, or returns None on a standalone server. The
+    caller must close the result.
     """
     if not settings.is_on:
         return None
@@ -119,14 +119,14 @@ def connect_cluster(settings: ClusterSettings, index: IndexReader | None) -> Clu
 
 @dataclass(frozen=True, slots=True)
 class CopiesService:
-    """The port of a gateway process for other nodes."""
+    """The server through which a gateway process handles replica requests from peers."""
 
     server: HttpServer
     tasks: AsyncioTasks
     index: SqliteIndexReader
 
     async def stop(self, timeout_s: float) -> None:
-        """Finishes calls in flight, before the devices are closed."""
+        """Finishes the requests in flight. Call this before closing the devices."""
         await self.server.stop(timeout_s)
         self.tasks.close()
         self.index.close()
@@ -140,17 +140,18 @@ async def serve_copies(
     tracing: RequestTracing | None,
     gateway: Gateway,
 ) -> CopiesService:
-    """Answers other nodes from now on; all gateway processes share the port.
+    """Starts serving replica requests from peers. All gateway processes share the port.
 
     Args:
-        own: the blobs of this node alone.
-        leases: of all processes of this node, for this use alone.
-        tls: for servers; demands a certificate.
+        own: the blobs stored on this node.
+        leases: a dedicated reader for the watermarks of this node's processes.
+        tls: a server context that requires a client certificate.
     """
     directory = settings.storage.directory
     open_index = partial(SqliteIndexReader, directory.index)
     index = open_index()
-    # Of its own: the threads of requests wait for other nodes, and theirs for this one.
+    # A dedicated pool avoids deadlock, because request threads on different nodes wait for each
+    # other's replica servers.
     tasks = AsyncioTasks(_THREAD_COUNT)
     floor_hlc = floor_of_member(index, leases.lowest_floor_hlc, SystemThreads())
     application: Application = CopiesApp(
@@ -177,7 +178,7 @@ async def serve_copies(
 
 
 def room_of(devices: Callable[[], Sequence[DeviceView]]) -> Room:
-    """How full all devices together are. Blocks."""
+    """Returns the combined used and total capacity of all devices. Blocks."""
     seen = devices()
     used_bytes = sum(each.used_bytes for each in seen)
     return Room(used_bytes, used_bytes + sum(each.free_bytes for each in seen))
@@ -185,7 +186,7 @@ def room_of(devices: Callable[[], Sequence[DeviceView]]) -> Room:
 
 @dataclass(frozen=True, slots=True)
 class ReplicaParts:
-    """Replica repair, and the removal of surplus replicas, in the maintenance process."""
+    """The maintenance components for replica repair and the removal of surplus replicas."""
 
     repairer: ReplicaRepairer
     compaction: PacedCompaction
@@ -202,7 +203,7 @@ def build_replica_repair(
     is_current: Callable[[], bool],
     resources: JobResources,
 ) -> ReplicaParts:
-    """The job. `is_current` is that of `ExcessCopyPorts`."""
+    """Builds the replica repair job. See `ExcessCopyPorts` for `is_current`."""
     directory, index = resources.directory, resources.open_index()
     metrics = RepairMetrics(
         tell=repair_work_file(directory).write,
@@ -243,8 +244,8 @@ def build_absent_count(
     metrics: RepairMetrics,
     resources: JobResources,
 ) -> Job:
-    """The job that counts the blobs that absent nodes lack. It takes turns with nothing: copies are
-    made meanwhile.
+    """Builds the job that counts the blobs missing on nodes that are down. The job runs
+    concurrently with repair.
     """
     is_rewritten = FitOfBlobs(own, members).is_too_wide
     blobs = partial(named_blobs, resources.open_index())

@@ -1,4 +1,4 @@
-"""The replicated log of a cluster's node, put together from its settings."""
+"""Builds the replicated log of a cluster node from its settings."""
 
 from __future__ import annotations
 
@@ -33,26 +33,26 @@ if TYPE_CHECKING:
     from rucket.store.read_lease import ReadLease
 
 WHEN_TOLD = SyncStrategy(SyncMode.NEVER)
-"""When a node of a cluster syncs its log of commands: its journal has them until then."""
+"""A cluster node syncs its WAL only on request, because the Raft log already holds the commands."""
 
 
 def identity_of(cluster: ClusterSettings, clock: Clock) -> MemberIdentity:
-    """The identity that this node shows others."""
+    """Returns the TLS identity that this node presents to its peers."""
     assert cluster.secret is not None, "members have one"
     keys = [key.get_secret_value() for key in cluster.peer_keys]
     return MemberIdentity(cluster.node_id, cluster.secret.get_secret_value(), clock, peer_keys=keys)
 
 
 def addresses_of(cluster: ClusterSettings) -> dict[str, Address]:
-    """The addresses of the nodes that the configuration names."""
+    """Returns the addresses of the configured nodes."""
     return {name: _address(str(address)) for name, address in cluster.members.items()}
 
 
 def connect_members(
     cluster: ClusterSettings, addresses: dict[str, Address], clock: Clock, directory: DataDirectory
 ) -> MemberSockets:
-    """The way to the nodes at `addresses`, and theirs to this one. `directory` has been prepared,
-    and says which cluster version this node announces.
+    """Builds the transport to and from the nodes at `addresses`. `directory` must be prepared,
+    because it determines the cluster version that this node announces.
     """
     bind = cluster.bind_address
     return MemberSockets(
@@ -65,7 +65,9 @@ def connect_members(
 
 
 def shared_sealing_key(cluster: ClusterSettings) -> bytes | None:
-    """The key that encrypts secrets at rest, on all nodes; None for a node on its own."""
+    """Returns the cluster-wide key that encrypts secrets at rest, or None on a standalone
+    server.
+    """
     if cluster.secret is None:
         return None
     return derive_key(cluster.secret.get_secret_value(), "sealing")
@@ -73,12 +75,12 @@ def shared_sealing_key(cluster: ClusterSettings) -> bytes | None:
 
 @dataclass(frozen=True, slots=True)
 class MemberLog:
-    """The log, and how to open it.
+    """The replicated log and the state needed to open it.
 
     Attributes:
-        versions: the cluster version that each other node announces, by its last hello.
-        newest_versions: the newest that it knows, likewise.
-        addresses: of all nodes that are talked to.
+        versions: the cluster version that each peer announced in its last handshake.
+        newest_versions: the newest cluster version that each peer supports.
+        addresses: the addresses of all nodes that this node communicates with.
     """
 
     versions: Mapping[str, int]
@@ -88,7 +90,7 @@ class MemberLog:
     places: SeedPlaces
 
     def update(self, cluster: KnownCluster) -> None:
-        """Takes note of all nodes, once the log runs."""
+        """Updates the node list of the running log."""
         known = {node.name: _address(node.address) for node in cluster.nodes}
         if known != self.addresses:
             self.addresses.clear()
@@ -96,7 +98,9 @@ class MemberLog:
         self.log.set_nodes(cluster.nodes)
 
     def view(self) -> ClusterView:
-        """How this node sees its cluster, with the newest cluster version that each node knows."""
+        """Returns this node's cluster view, including the newest version that each node
+        supports.
+        """
         view = self.log.view()
         known = {**self.newest_versions, view.node: NEWEST}
         members = [replace(one, newest_version=known.get(one.name, 0)) for one in view.members]
@@ -113,7 +117,9 @@ def build_member_log(
     random: Random,
     lease: ReadLease,
 ) -> MemberLog:
-    """The parts; nothing is opened yet. `commands` is synced `WHEN_TOLD`."""
+    """Builds the replicated log without opening it. `commands` must use the `WHEN_TOLD`
+    strategy.
+    """
     prepare(clock.monotonic_s, lambda: random.uniform(0, 1))
     addresses = addresses_of(cluster)
     sockets = connect_members(cluster, addresses, clock, directory)

@@ -1,4 +1,4 @@
-"""The store for a command beside the server, as a process of the server has it."""
+"""Gives a command the same access to a running store that a server process has."""
 
 from __future__ import annotations
 
@@ -25,10 +25,11 @@ _THREAD_COUNT: Final = 10
 
 @asynccontextmanager
 async def access_store(settings: Settings) -> AsyncIterator[tuple[Settings, Gateway]]:
-    """The store that the server on this data directory belongs to; the settings as that has them.
+    """Connects to the server on the configured data directory. Yields the server's effective
+    settings and a gateway to its store.
 
     Raises:
-        ConfigurationError: no server runs there, or as another user.
+        ConfigurationError: no server is running on the directory, or it runs as another user.
     """
     data_dir = settings.storage.data_dir
     if not is_in_use(data_dir):

@@ -251,8 +251,12 @@ release: .tools/audit/installed ## Wheel and bill of materials in dist/release (
 	@rm -rf dist/release
 	.venv/bin/python -m pip wheel --quiet --disable-pip-version-check --no-deps --no-build-isolation --wheel-dir dist/release .
 	$(if $(TAG),test -f "dist/release/rucket-$(TAG:v%=%)-py3-none-any.whl" || { echo "$(TAG) isn't the version in pyproject.toml: $$(ls dist/release)" >&2; exit 1; })
-	.tools/audit/bin/python -W ignore -m cyclonedx_py requirements --pyproject pyproject.toml --output-reproducible --output-file dist/release/rucket.cdx.json platform/locks/server.txt
+	.tools/audit/bin/python -W ignore -m cyclonedx_py requirements --pyproject pyproject.toml --output-file dist/release/rucket.cdx.json platform/locks/server.txt
 	ls dist/release
+
+.PHONY: release-bundle
+release-bundle: .venv/installed ## Combine dist/images into one image and package the chart for it (REPOSITORY=ghcr.io/owner/rucket; needs skopeo)
+	@.venv/bin/python -m rucket_platform.image.release_bundle "$(REPOSITORY)"
 
 .tools/audit/installed: platform/locks/audit.txt | .venv/installed
 	@.venv/bin/python -m venv --clear .tools/audit

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import re
 import shlex
+import subprocess
 from itertools import takewhile
 from pathlib import Path
 from typing import Any, Final
 
+import pytest
 import yaml
 
 _ROOT: Final = Path(__file__).parent.parent
@@ -69,3 +71,79 @@ def test_every_job_has_a_time_limit_and_says_what_it_may_do() -> None:
         for job, content in workflow["jobs"].items()
         if "uses" not in content and "timeout-minutes" not in content
     ] == []
+
+
+def _jobs(name: str) -> dict[str, Any]:
+    return yaml.safe_load((_WORKFLOWS / name).read_text())["jobs"]
+
+
+def _go_version(file: str) -> tuple[int, ...]:
+    found = re.search(r"^go (\S+)", (_ROOT / file).read_text(), re.MULTILINE)
+    return tuple(map(int, found[1].split(".")))
+
+
+def test_both_halves_of_the_test_suite_gate_a_release() -> None:
+    assert {"test", "test-all"} <= _targets_of_workflow("tests.yml")
+    jobs, job = _jobs("release.yml"), "publish"
+    while "needs" in jobs[job]:
+        job = jobs[job]["needs"]
+
+    assert jobs[job]["uses"] == "./.github/workflows/tests.yml"
+
+
+def test_the_installed_go_builds_every_module() -> None:
+    """setup-go exports GOTOOLCHAIN=local, so Go cannot download a newer toolchain."""
+    steps = _jobs("make.yml")["make"]["steps"]
+    (setup,) = (step for step in steps if step.get("uses", "").startswith("actions/setup-go@"))
+    modules = subprocess.check_output(["git", "ls-files", "*go.mod"], cwd=_ROOT, text=True).split()
+
+    assert _go_version(setup["with"]["go-version-file"]) == max(map(_go_version, modules))
+
+
+def _packages_for(command: str) -> set[str]:
+    """The packages that `make.yml` installs before it runs `command`."""
+    packages = set()
+    for step in _jobs("make.yml")["make"]["steps"]:
+        for listed in re.findall(r"apt-get install (.*)", step.get("run", "")):
+            words = re.findall(r"contains\(inputs.command, '(.*?)'\)", step.get("if", ""))
+            if not words or any(word in command for word in words):
+                packages |= set(listed.split())
+    return packages
+
+
+@pytest.mark.parametrize("target", ["test-all", "deploy-test", "hosts-test", "hosts-test-all"])
+def test_jobs_that_test_monitoring_have_prometheus_and_alertmanager(target: str) -> None:
+    assert {"prometheus", "prometheus-alertmanager"} <= _packages_for(f"make {target}")
+
+
+def test_the_sbom_of_the_wheel_keeps_its_serial_number() -> None:
+    """actions/attest requires the serial number, which --output-reproducible omits."""
+    (command,) = re.findall(r".*cyclonedx_py.*", (_ROOT / "Makefile").read_text())
+
+    assert "--output-reproducible" not in command
+
+
+def test_nothing_is_pushed_before_everything_is_signed_and_uploaded() -> None:
+    jobs = _jobs("release.yml")
+    steps = jobs.pop("publish")["steps"]
+    pushing = re.compile(r"docker://|(helm|docker) push|--draft=false|release create(?!.*--draft)")
+    is_public = [
+        bool(pushing.search(step.get("run", "")) or step.get("with", {}).get("push-to-registry"))
+        for step in steps
+    ]
+
+    assert any(is_public)
+    assert is_public == sorted(is_public)
+    assert not any("uses" in step for step, public in zip(steps, is_public, strict=True) if public)
+    assert not pushing.search("\n".join(_commands(jobs)))
+    assert not any("permissions" in job for job in jobs.values())
+
+
+def test_a_release_has_an_image_and_an_attested_sbom_for_both_architectures() -> None:
+    jobs = _jobs("release.yml")
+    built = {entry["arch"] for entry in jobs["image"]["strategy"]["matrix"]["include"]}
+    attested = {step.get("with", {}).get("sbom-path") for step in jobs["publish"]["steps"]}
+
+    assert built == {"amd64", "arm64"}
+    assert {f"release/rucket-image-{arch}.cdx.json" for arch in built} <= attested
+    assert {"release", "image", "release-bundle"} == _targets_of_workflow("release.yml")

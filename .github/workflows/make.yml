@@ -34,13 +34,17 @@ jobs:
           python-version: "3.11"
       - uses: actions/setup-go@v6
         with:
-          go-version-file: platform/tools/pulumi/go.mod
+          # The newest version that any go.mod needs: this action forbids toolchain downloads.
+          go-version-file: tests/clients/tools/rclone/go.mod
           cache: false
-      - run: sudo apt-get update --quiet=2 && sudo apt-get install --yes --quiet=2 xfsprogs systemd-container openssh-server strace
+      - name: Install the programs that tests run, without starting their services
+        run: |
+          printf '#!/bin/sh\nexit 101\n' | sudo tee /usr/sbin/policy-rc.d >/dev/null
+          sudo chmod +x /usr/sbin/policy-rc.d
+          sudo apt-get update --quiet=2
+          sudo apt-get install --yes --quiet=2 xfsprogs systemd-container openssh-server strace prometheus prometheus-alertmanager
       - run: sudo apt-get install --yes --quiet=2 haproxy nginx libnginx-mod-stream libfaketime
         if: contains(inputs.command, 'hosts')
-      - run: sudo apt-get install --yes --quiet=2 prometheus
-        if: contains(inputs.command, 'deploy')
       # The machine has containerd and runc already, of Docker.
       - run: sudo apt-get install --yes --quiet=2 containernetworking-plugins
         if: contains(inputs.command, 'kubernetes')

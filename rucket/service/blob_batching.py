@@ -1,14 +1,8 @@
-"""Small bodies of many requests, made durable together.
+"""Batches the small bodies of concurrent requests into a single write and sync.
 
-::
-
-    store ── nothing is being written ──> one write, one sync ──> every request is told
-        └─── else: gathered meanwhile ────────^
-
-A request that leaves the event loop for a thread pays for it several times: each of its system
-calls gives the interpreter's lock away and has to get it back. So bodies that come while others are
-written go together, as commands in the log do; none waits for a timer, and a body that comes alone
-is written at once.
+Handing each request to a thread is expensive, because every system call releases and reacquires the
+GIL. Bodies that arrive during a write are therefore collected and written together, like commands
+in the WAL. There is no batching delay, and a lone body is written immediately.
 """
 
 from __future__ import annotations
@@ -30,19 +24,19 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Promise, Tasks
 
 BATCH_COUNT_MAX: Final = 64
-"""The number of blobs written together, at most; later ones wait for one such write at most. Where
-as many wait for a device, the next ones go to others.
+"""Maximum number of blobs per write. Once this many are queued for a device, new blobs go to other
+devices, so a blob waits for at most one earlier write.
 """
 
 _logger = logging.getLogger(__name__)
 
 
 class _SmallBlob:
-    """A body on its way.
+    """A body that is queued or being written.
 
     Attributes:
-        ended: is told when `blob_id` or `error` is known.
-        is_abandoned: whether its request has ended.
+        ended: Resolved when `blob_id` or `error` is set.
+        is_abandoned: Whether the request has been cancelled.
     """
 
     __slots__ = ("blob_id", "data", "ended", "error", "is_abandoned", "span", "storage_class")
@@ -58,20 +52,22 @@ class _SmallBlob:
 
 
 class BlobBatcher:
-    """Gathers small bodies on one event loop, for each device apart: none waits for another."""
+    """Batches small bodies on an event loop. Each device has its own independent queue."""
 
     def __init__(self, blobs: Blobs, tasks: Tasks) -> None:
         self._blobs = blobs
         self._tasks = tasks
-        self._gathered: dict[int, list[_SmallBlob]] = {}  # of the devices that are being written to
+        # Has an entry for each device with a write in progress.
+        self._gathered: dict[int, list[_SmallBlob]] = {}
         self._crowded: set[int] = set()
 
     async def store(self, storage_class: str, data: Buffer) -> BlobId:
-        """The id of a blob with these bytes, as durable as `BlobWriter.finish` makes it. Where this
-        is cancelled, nothing is left of it.
+        """Stores `data` as a blob, with the durability of `BlobWriter.finish`, and returns the ID.
+
+        If the call is cancelled, the blob is removed.
 
         Raises:
-            StorageFullError, DeviceError: it could not be written, nor could those beside it.
+            StorageFullError, DeviceError: The batch could not be written.
         """
         blob = _SmallBlob(storage_class, data, self._tasks.promise(), CURRENT_SPAN.get())
         device = self._blobs.device_for(storage_class, self._crowded)
@@ -103,7 +99,7 @@ class BlobBatcher:
             del self._gathered[device]
 
     def _take_batch(self, device: int) -> list[_SmallBlob]:
-        """The first blob, and those behind it of the same class."""
+        """Dequeues the first blob and the following blobs of the same storage class."""
         batch: list[_SmallBlob] = []
         left: list[_SmallBlob] = []
         storage_class = self._gathered[device][0].storage_class
@@ -121,7 +117,7 @@ class BlobBatcher:
         CURRENT_SPAN.set(shared_span([blob.span for blob in batch]))
         writing = self._tasks.run_on_device(device, store_all, storage_class, bodies, device)
         try:
-            # Where it takes too long, blobs that are written after all are orphans.
+            # After a timeout, any blobs that are still written become orphans.
             blob_ids = await self._tasks.answer_of(device, writing)
         except BaseException as error:  # noqa: BLE001 -- for whoever awaits them
             for blob in batch:

@@ -1,8 +1,8 @@
-"""Blocking work that goes on while the request that started it does something else.
+"""Blocking work that runs in a thread while the request that started it continues.
 
-A request can be cancelled at any await: its client hangs up, or the device takes too long. Its work
-off the loop runs on nevertheless, with an open file. So the work is a task of its own, the request
-awaits only a promise of its end, and cleaning up waits for the task.
+A request can be cancelled at any await, for example when the client disconnects or a device times
+out. The thread keeps running regardless, with an open file. The work is therefore a separate task.
+The request awaits only a promise of the result, and cleanup waits for the task itself.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ CLEAN_UP_RETRY_S: Final = 5.0
 
 
 class BlockingWork(Generic[T]):
-    """One call of `work`, running off the loop from now on.
+    """A single call of `work`, which starts immediately in a worker thread.
 
     Args:
-        device: that has to do it; None for computations.
+        device: The device that the work accesses, or None for pure computation.
     """
 
     __slots__ = ("_device", "_ended", "_error", "_results", "_task", "_tasks")
@@ -46,11 +46,11 @@ class BlockingWork(Generic[T]):
         self._task: Task[None] = tasks.spawn(self._run(work, arguments), name)
 
     async def result(self) -> T:
-        """The result of `work`, or its exception. For the request that started it.
+        """Returns the result of `work` or raises its exception. Called by the originating request.
 
         Raises:
-            DeviceUnavailableError: the device takes too long, or hangs.
-            OverloadedError: too many wait for it.
+            DeviceUnavailableError: The device timed out or is unresponsive.
+            OverloadedError: Too many operations are queued for the device.
         """
         if self._device is None:
             await self._ended
@@ -61,7 +61,7 @@ class BlockingWork(Generic[T]):
         return self._results[0]
 
     async def ended(self) -> None:
-        """Returns once `work` is over, also if it failed. For cleaning up."""
+        """Waits until `work` has finished or failed. Used for cleanup."""
         await self._task
 
     async def _run(self, work: Callable[..., T], arguments: tuple[Any, ...]) -> None:
@@ -77,7 +77,7 @@ class BlockingWork(Generic[T]):
 
 
 async def clean_up(tasks: Tasks, device: int, work: Callable[[], None]) -> None:
-    """Cleans up after a request, once the device answers."""
+    """Runs cleanup work for a request, retrying until the device responds."""
     while True:
         try:
             return await tasks.run_near_device(device, work)

@@ -1,7 +1,8 @@
-"""Whether clients of a node in a cluster should go to another one, which has room.
+"""Reports a full cluster node as not ready, so that clients use a node that has free space.
 
-A readiness check doesn't wait for a look, as devices and other nodes may be slow. Nor does each
-start one: a check reaches one gateway of many, and the others would answer from old looks.
+A readiness probe does not wait for the capacity check, because devices and other nodes may be slow.
+The check also runs on its own schedule. A probe reaches only one of many gateways, so a check per
+probe would leave the rest with stale results.
 """
 
 from __future__ import annotations
@@ -19,10 +20,10 @@ LOOK_INTERVAL_S: Final = 2.0
 
 
 class RoomHealth:
-    """Takes the looks, from the first check on.
+    """Checks the capacity periodically, starting with the first readiness probe.
 
     Args:
-        is_full_alone: whether this node is full and most others aren't. Blocks.
+        is_full_alone: Returns whether this node is full while most other nodes are not. Blocks.
     """
 
     def __init__(self, is_full_alone: Callable[[], bool], tasks: Tasks) -> None:
@@ -32,7 +33,7 @@ class RoomHealth:
         self._was_full_alone = False
 
     def is_good(self) -> bool:
-        """Whether the last look has found no reason to go elsewhere."""
+        """Returns whether the last check found no reason to send clients elsewhere."""
         if not self._is_looking:
             self._is_looking = True
             self._tasks.spawn(self._look_often(), "room-health")
@@ -44,7 +45,7 @@ class RoomHealth:
                 try:
                     self._was_full_alone = await self._tasks.run_blocking(self._is_full_alone)
                 except OperatingError:
-                    self._was_full_alone = False  # the next write meets the error, and reports it
+                    self._was_full_alone = False  # The next write will hit the error and report it.
                 await self._tasks.sleep(LOOK_INTERVAL_S)
         finally:
             self._is_looking = False

@@ -1,7 +1,7 @@
-"""The frame of a command's commit: its id before, and the meaning of its outcome after.
+"""Helpers that create commit IDs and interpret commit outcomes.
 
-A client's mistake comes back from `apply` as a `Rejected` with an S3 error code; here it becomes
-the error class of that code.
+`apply` reports a client error as a `Rejected` outcome with an S3 error code. This module converts
+that outcome into the corresponding exception.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def new_commit_id(gateway: Gateway, *, is_replicated: bool = True) -> bytes:
-    """The id of a command, and of the version that it makes (`rucket.model.commit_ids`)."""
+    """Generates the ID of a command and of any version it creates (`rucket.model.commit_ids`)."""
     commit_id = gateway.random.token_bytes(ID_SIZE_BYTES)
     rank = gateway.settings.region_rank
     if rank is not None:
@@ -28,10 +28,10 @@ def new_commit_id(gateway: Gateway, *, is_replicated: bool = True) -> bytes:
 
 
 def committed_or_conflicted(outcome: Record) -> Committed | Conflicted:
-    """The outcome, for a caller that looks again after a `Conflicted`.
+    """Returns the outcome, for a caller that retries after `Conflicted`.
 
     Raises:
-        S3Error: the command was rejected; the class is that of the rejection's code.
+        S3Error: The command was rejected. The exception class matches the rejection's code.
     """
     match outcome:
         case Committed() | Conflicted():
@@ -43,11 +43,11 @@ def committed_or_conflicted(outcome: Record) -> Committed | Conflicted:
 
 
 def committed(outcome: Record) -> Committed:
-    """The outcome, for a caller that doesn't look again (any more).
+    """Returns the successful outcome, for a caller that does not retry.
 
     Raises:
-        S3Error: the command was rejected.
-        ConditionalRequestConflict: the rows that the command was built on have changed.
+        S3Error: The command was rejected.
+        ConditionalRequestConflict: The rows on which the command was based have changed.
     """
     if isinstance(outcome, Committed):
         return outcome

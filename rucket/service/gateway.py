@@ -1,4 +1,4 @@
-"""The gateway: the node as the service layer sees it, ports and a few settings."""
+"""The `Gateway`, which bundles the ports and settings that the service layer uses."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class ConfiguredUser:
-    """A user of the configuration file; the root user is one as well."""
+    """A user defined in the configuration file, including the root user."""
 
     name: str
     canonical_id: str
@@ -44,14 +44,15 @@ class ConfiguredUser:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class HostNames:
-    """The hosts that name buckets, all in lower case; any other one leaves the bucket to the path.
-    It is equal to itself alone, so that the buckets of hosts are remembered at little cost.
+    """The lowercase host names that identify buckets. Other hosts use path-style addressing.
+
+    Instances compare by identity, which makes them cheap cache keys.
 
     Attributes:
-        domains: hosts below them name a bucket of S3 by the part in front.
-        custom_domains: hosts that are the whole name of a bucket of S3.
-        website_domains: as `domains`, for the bucket's website.
-        custom_website_domains: as `custom_domains`, for the bucket's website.
+        domains: Base domains for virtual-hosted S3 requests. The subdomain is the bucket name.
+        custom_domains: Hosts for S3 requests whose whole name is the bucket name.
+        website_domains: Like `domains`, for bucket websites.
+        custom_website_domains: Like `custom_domains`, for bucket websites.
     """
 
     domains: tuple[str, ...] = ()
@@ -62,32 +63,30 @@ class HostNames:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class ServiceSettings:
-    """Settings that requests depend on. There is one of them: it is equal to itself alone.
+    """The settings that affect request handling. Instances compare by identity.
 
     Attributes:
-        region: the region of new buckets, and of the scope of signatures.
-        public_url: the URL for clients through a proxy; empty without one.
-        users: the configuration's users, root first.
-        sealing_key: 32 bytes that secret access keys are encrypted under at rest.
-        inline_size_bytes_max: bodies up to this size ride in the log and the index.
-        body_size_bytes_max: the largest body of one request.
-        requests_in_flight_max: per worker; more are answered SlowDown.
-        body_idle_timeout_s: how long a client may send nothing while its body is awaited.
-        body_bytes_per_s_min: the rate at which it must send, on average, after that time.
-        commit_timeout_s: how long a commit may take before the answer is ServiceUnavailable.
-        archive_classes: the archives that there are (`rucket.model.storage_classes`).
-        restore_s: how long it takes until an archived object can be read.
-        replication_targets: other servers that buckets may be replicated to, and the owners of
-            those buckets.
-        makes_buckets_as_aws: whether new buckets have no ACLs, and a public access block.
-        takes_customer_keys_without_tls: whether SSE-C works where others can read the keys.
-        offers_local_reads: whether clients may read from this node's index alone, which may be
-            behind.
-        other_regions: that hold the same objects.
-        signing_regions: the regions that signatures may be scoped to: the own one first, blanks
-            between.
-        region_rank: of the own region, in ids of commands; None where there are no others.
-        admin_networks: from which the admin API may be used; empty: all.
+        region: The region of new buckets and of signature scopes.
+        public_url: The URL that clients use through a proxy. Empty without a proxy.
+        users: The users from the configuration, starting with root.
+        sealing_key: The 32-byte key that encrypts secret access keys at rest.
+        inline_size_bytes_max: Bodies up to this size are stored inline in the log and the index.
+        body_size_bytes_max: The maximum size of a request body.
+        requests_in_flight_max: The concurrency limit per worker. Further requests get SlowDown.
+        body_idle_timeout_s: How long a client may be idle while sending a body.
+        body_bytes_per_s_min: The minimum average upload rate after that time.
+        commit_timeout_s: The time after which a commit fails with ServiceUnavailable.
+        archive_classes: The available archive classes (`rucket.model.storage_classes`).
+        restore_s: The time until a restored archive object becomes readable.
+        replication_targets: The remote replication targets, each with the users who may use it.
+        makes_buckets_as_aws: Whether new buckets have ACLs disabled and public access blocked.
+        takes_customer_keys_without_tls: Whether SSE-C is allowed on unencrypted connections.
+        offers_local_reads: Whether clients may read from this node's possibly stale index.
+        other_regions: The regions that replicate the same objects.
+        signing_regions: The space-separated regions accepted in signatures, starting with this
+            region.
+        region_rank: This region's rank in commit IDs, or None if there are no other regions.
+        admin_networks: The networks that may use the admin API. If empty, all networks may.
     """
 
     region: str
@@ -116,29 +115,31 @@ class ServiceSettings:
     replication_targets: Mapping[str, frozenset[str]] = field(default_factory=dict)
 
     def offers(self, storage_class: str) -> bool:
-        """Whether objects may have this class: of the archives, only some are there."""
+        """Returns whether a storage class is available. Only some archive classes are
+        configured.
+        """
         return storage_class in STORAGE_CLASSES or storage_class in self.archive_classes
 
 
 def signing_regions(settings: ServiceSettings) -> str:
-    """The regions that signatures may be scoped to, the own one first."""
+    """Returns the regions accepted in signatures, starting with this region."""
     return settings.signing_regions or settings.region
 
 
 @dataclass(frozen=True, slots=True)
 class Gateway:
-    """The ports a request is carried out with.
+    """The ports and shared state that requests use.
 
     Attributes:
-        encryption: of bytes on their way to log, index and devices, and back.
-        patient_index: reads in threads the rows that aren't in memory; None where all always are.
-        cluster: the way to the other nodes; None for a node on its own.
-        repair_backlog: of all nodes.
-        distant: the ways to other regions, by name; for gateway processes.
-        open_log: the log of this node, to be looked at and closed; for gateway processes.
-        devices: of this node's blobs; for gateway processes.
-        jobs: the background jobs of all nodes; for gateway processes.
-        is_full_alone: whether this node of a cluster is full, and most others aren't. Blocks.
+        encryption: Encrypts and decrypts the data stored in the log, the index and the devices.
+        patient_index: Reads uncached index rows in threads. None if the index is always in memory.
+        cluster: The connection to the other nodes. None for a standalone server.
+        repair_backlog: The repair backlog of all nodes.
+        distant: Clients for the other regions, by name. Set only in gateway processes.
+        open_log: Opens this node's log, which the caller must close. Set only in gateway processes.
+        devices: This node's blob devices. Set only in gateway processes.
+        jobs: The background jobs of all nodes. Set only in gateway processes.
+        is_full_alone: Returns whether this node is full while most other nodes are not. Blocks.
     """
 
     index: IndexReader

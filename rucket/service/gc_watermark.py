@@ -1,4 +1,7 @@
-"""Publishing down to where a process reads: see `rucket.service.open_readers`."""
+"""Publishes the oldest snapshot that this process may still read.
+
+Garbage collection keeps the blobs of that snapshot. See `rucket.service.open_readers`.
+"""
 
 from __future__ import annotations
 
@@ -21,19 +24,20 @@ _logger = logging.getLogger(__name__)
 
 
 class FloorLease(Protocol):
-    """The place where a process publishes its floor. All calls block."""
+    """The lease in which a process publishes its watermark. All calls block."""
 
     def publish(self, floor_hlc: int) -> None:
-        """Publishes the floor, for as long as this process lives.
+        """Publishes the watermark, which stays in effect for as long as this process lives.
 
         Raises:
-            StorageFullError, DeviceError: the floor before is still published.
+            StorageFullError, DeviceError: The write failed, and the previous watermark still
+                applies.
         """
         ...
 
 
 class StallDetector:
-    """Distinguishes a stalled node from one whose cluster is idle."""
+    """Distinguishes a stalled node from a node whose cluster is idle."""
 
     def __init__(self, gateway: Gateway) -> None:
         self._gateway = gateway
@@ -41,7 +45,9 @@ class StallDetector:
         self._current_s = 0.0
 
     async def stalled_s(self, applied_hlc: int) -> float | None:
-        """For how long the node has been stalled at `applied_hlc`; None if it is not stalled."""
+        """Returns how long the node has been stalled at `applied_hlc`, or None if it is not
+        stalled.
+        """
         cluster, clock = self._gateway.cluster, self._gateway.clock
         if cluster is None or applied_hlc != self._applied_hlc:
             self._applied_hlc, self._current_s = applied_hlc, clock.monotonic_s()
@@ -59,8 +65,9 @@ class StallDetector:
 async def publish_floor(
     gateway: Gateway, lease: FloorLease, stalls: StallDetector | None = None
 ) -> None:
-    """Raises the floor of this process as far as it goes, and publishes it. Where the index can't
-    be read, or the floor not be published, the one before stays.
+    """Advances this process's watermark as far as possible and publishes it.
+
+    If the index cannot be read or publishing fails, the previous watermark stays in effect.
     """
     try:
         with gateway.index.snapshot() as snapshot:
@@ -76,7 +83,7 @@ async def publish_floor(
 
 
 async def publish_floor_often(gateway: Gateway, lease: FloorLease) -> NoReturn:
-    """The same, for ever."""
+    """Runs forever, publishing the watermark periodically."""
     stalls = StallDetector(gateway)
     while True:
         await gateway.tasks.sleep(PUBLISH_INTERVAL_S)

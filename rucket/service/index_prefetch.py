@@ -1,4 +1,4 @@
-"""Looking at the index without holding up other requests (`rucket.ports.index.PatientReader`)."""
+"""Reads the index without blocking other requests (`rucket.ports.index.PatientReader`)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ T = TypeVar("T")
 
 
 async def look(gateway: Gateway, find: Callable[[ReadSnapshot], T]) -> T:
-    """The result of `find` in a new snapshot. No other thread may use objects that it changes."""
+    """Runs `find` on a new snapshot. Other threads must not use objects that `find` modifies."""
     patient = gateway.patient_index
     if patient is not None and patient.is_needed():
         return await gateway.tasks.run_blocking(patient.read, find)
@@ -26,8 +26,8 @@ async def look(gateway: Gateway, find: Callable[[ReadSnapshot], T]) -> T:
 
 
 async def fetch(gateway: Gateway, find: Callable[[ReadSnapshot], object]) -> None:
-    """Brings the rows that `find` reads into memory, before they are read on the loop."""
+    """Prefetches the rows that `find` reads, before they are read on the event loop."""
     patient = gateway.patient_index
     if patient is not None and patient.is_needed():
-        with suppress(OperatingError):  # the read on the loop reports it
+        with suppress(OperatingError):  # The read on the loop will report the error.
             await gateway.tasks.run_blocking(patient.read, find)

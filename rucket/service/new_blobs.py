@@ -1,7 +1,7 @@
 """Tracks the blobs that this process has written and not yet committed.
 
-A blob may be discarded only while it is tracked here. It stops being tracked as soon as a command
-that references it may have been committed, so a later cleanup cannot delete it by mistake.
+A blob may be discarded only while it is tracked here. Tracking ends as soon as a command that
+references the blob may have been committed, so a later cleanup cannot delete the blob by mistake.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class NewBlobs:
             del self._begun_hlc[next(iter(self._begun_hlc))]
 
     def begun_hlc(self, blob_ids: Iterable[BlobId]) -> int:
-        """A timestamp at which none of the blobs existed, or 0 if there are no blobs."""
+        """Returns a timestamp at which none of the blobs existed, or 0 if there are no blobs."""
         return min((self._begun_hlc.get(each, _OLDEST_HLC) for each in blob_ids), default=0)
 
     def take(self, blob_ids: Iterable[BlobId]) -> list[BlobId]:

@@ -1,4 +1,4 @@
-"""Refuses requests that some nodes of a cluster wouldn't understand yet."""
+"""Rejects requests that need a newer cluster version."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ if TYPE_CHECKING:
 
 
 def require_version(snapshot: Snapshot, version: int) -> None:
-    """Returns if the rules of a cluster version count.
+    """Checks that the active cluster version is at least `version`.
 
     Raises:
-        InvalidRequest: they don't yet.
+        InvalidRequest: The upgrade to that version has not been finalized.
     """
     if cluster_version(snapshot) < version:
         raise InvalidRequest(

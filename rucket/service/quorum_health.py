@@ -1,9 +1,9 @@
-"""Whether a node of a cluster can serve, by the answers of the others.
+"""Determines whether a cluster node can serve requests, by testing that it can reach a quorum.
 
-A node may hear the leader, and not be heard, or follow none any more though its data is intact. It
-takes itself for ready then, and each of its clients waits in vain. So each readiness check starts a
-read barrier, but doesn't wait for it: an election takes a while, too, and is no reason to go
-elsewhere.
+A node may receive the leader's messages while its own are lost, or may have lost the leader
+although its data is intact. Such a node would appear ready while its clients time out. Each
+readiness probe therefore starts a read barrier. The probe does not wait for the barrier, because a
+leader election also takes time and is no reason to send clients elsewhere.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Tasks
 
 PATIENCE_S: Final = 5.0
-"""An election is over by then."""
+"""Long enough for a leader election to finish."""
 
 
 class QuorumHealth:
-    """Takes the barriers."""
+    """Runs read barriers in the background for readiness probes."""
 
     def __init__(self, cluster: Cluster, tasks: Tasks, clock: Clock) -> None:
         self._cluster = cluster
@@ -32,7 +32,9 @@ class QuorumHealth:
         self._has_failed = False
 
     def is_felt(self) -> bool:
-        """Whether the others have answered lately, as far as is known. Asks them again."""
+        """Returns whether a quorum has responded recently, and starts a new barrier if none is
+        running.
+        """
         now_s = self._clock.monotonic_s()
         if self._asked_s is None:
             self._asked_s = now_s

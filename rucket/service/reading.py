@@ -1,15 +1,15 @@
-"""Reading the bytes of an object: verified, piece by piece, the next one while one is being sent.
+"""Reads and verifies object data in pieces, prefetching the next piece while the last is sent.
 
-::
+`open_content` returns inline data or a single piece directly, with at most one thread hop. Larger
+ranges return a `ContentStream` whose first piece is already loaded. FileNotFoundError at this stage
+means that the snapshot was stale, and the caller retries.
 
-    open_content ── in the row, or one piece at hand, or else one hop off the loop ──> bytes
-        │           FileNotFoundError: the snapshot was old; the caller looks again
-        └── more ──> ContentStream, its first piece read already
-    ContentStream ── piece ── piece ── … ── end      the next piece is read meanwhile
-        a blob that is missing or damaged by now raises: the answer breaks off, it is never padded
+If a blob turns out to be missing or damaged later, the stream raises and the response is aborted.
+Data is never padded.
 
-Pieces end at multiples of their size within a blob, so that only the first and the last of a range
-touch a block in part. A reader is closed with its last piece, or by `ContentStream.aclose`.
+Pieces are aligned to multiples of the piece size within a blob, so only the first and last piece of
+a range read partial blocks. A blob reader is closed after its last piece, or by
+`ContentStream.aclose`.
 """
 
 from __future__ import annotations
@@ -33,39 +33,40 @@ if TYPE_CHECKING:
 
 PIECE_SIZE_BYTES = 512 * 1024
 LAST_PIECE_SIZE_BYTES_MAX = (1024 + 64) * 1024
-"""A rest up to this size is one piece. So an object of 1 MiB needs no stream, and the tags of an
-encrypted one need no piece of their own.
+"""A remainder up to this size is read as a single piece.
+
+A 1 MiB object therefore needs no stream, even with the authentication tags of encryption.
 """
 
 Piece = Buffer
 
 
 class ByteSpan(msgspec.Struct, frozen=True):
-    """`size_bytes` bytes from byte `offset` on."""
+    """A range of `size_bytes` bytes that starts at `offset`."""
 
     offset: int
     size_bytes: int
 
     @property
     def end(self) -> int:
-        """The first byte after it."""
+        """The offset of the first byte after the range."""
         return self.offset + self.size_bytes
 
 
 class PieceOpener(Protocol):
-    """Decrypts the wanted bytes."""
+    """Decrypts pieces of a blob."""
 
     def open(self, offset: int, sealed: Piece) -> Piece:
-        """The wanted bytes in a piece that was read from `offset` on of the blob.
+        """Decrypts a piece that was read at blob `offset`, and returns the requested bytes.
 
         Raises:
-            CorruptionError: it isn't what was written.
+            CorruptionError: The data fails authentication.
         """
         ...
 
 
 class BlobSpan(msgspec.Struct, frozen=True):
-    """`size_bytes` bytes of a blob, from byte `offset` on; `opener` decrypts them."""
+    """A byte range of a blob, with an optional `opener` that decrypts it."""
 
     blob_id: BlobId
     offset: int
@@ -74,23 +75,21 @@ class BlobSpan(msgspec.Struct, frozen=True):
 
 
 class ContentOpener(Protocol):
-    """Knows how one encrypted object lies in its content."""
+    """Maps plaintext ranges of an encrypted object to its stored content."""
 
     def open_inline(self, inline: bytes, span: ByteSpan) -> Piece:
-        """The bytes in `span` of a body in the row; CorruptionError if that isn't what was
-        written.
-        """
+        """Decrypts the range `span` of an inline body. Raises CorruptionError for invalid data."""
         ...
 
     def blob_spans(self, content: Content, span: ByteSpan) -> list[BlobSpan]:
-        """The spans of blobs to read for the bytes in `span`, in order; CorruptionError if the
-        blobs can't be what was written.
+        """Returns the blob ranges to read for `span`. Raises CorruptionError for invalid
+        extents.
         """
         ...
 
 
 def blob_spans(content: Content, span: ByteSpan) -> list[BlobSpan]:
-    """The spans of blobs with the bytes in `span` of a content, in order; `span` lies within it."""
+    """Returns the blob ranges that hold `span`, in order. `span` must lie within the content."""
     spans: list[BlobSpan] = []
     start = 0
     for extent in content.extents:
@@ -110,15 +109,15 @@ async def open_content(
     span: ByteSpan,
     opener: ContentOpener | None = None,
 ) -> Piece | ContentStream:
-    """The bytes in `span`: all of them if they are few, else a stream.
+    """Returns the data in `span`, either directly if it is small or as a stream.
 
-    The stream's first piece has been read already. Encrypted bytes take an opener.
+    The first piece of a stream has already been read. Encrypted content requires an `opener`.
 
     Raises:
-        FileNotFoundError: the first blob is gone; the snapshot that named it may be old.
-        CorruptionError: the first piece isn't what was written.
-        DeviceError: it could not be read, or not in time.
-        OverloadedError: too many wait for its device.
+        FileNotFoundError: The first blob is missing, possibly because the snapshot is stale.
+        CorruptionError: The first piece is corrupt.
+        DeviceError: The read failed or timed out.
+        OverloadedError: Too many operations are queued for the device.
     """
     if content.inline is not None:
         return _inline_bytes(content.inline, span, opener)
@@ -165,11 +164,11 @@ async def scan_content(
     take: Callable[[Piece], None],
     opener: ContentOpener | None = None,
 ) -> None:
-    """Reads the bytes in `span` and hands them to `take`, in order, off the loop.
+    """Reads `span` and passes the pieces to `take` in order, in a worker thread.
 
     Raises:
-        FileNotFoundError: a blob is gone; the snapshot that named it may be old.
-        CorruptionError, DeviceError: as `open_content`.
+        FileNotFoundError: A blob is missing, possibly because the snapshot is stale.
+        CorruptionError, DeviceError: See `open_content`.
     """
     if content.inline is not None:
         take(_inline_bytes(content.inline, span, opener))
@@ -195,7 +194,7 @@ async def _close_after(tasks: Tasks, cursor: _BlobCursor, work: BlockingWork[Any
 
 
 class ContentStream:
-    """An async iterator over pieces. The caller always closes it."""
+    """An async iterator over the pieces of an object. The caller must always close the stream."""
 
     __slots__ = ("_ahead", "_at_end", "_cursor", "_is_closed", "_ready", "_tasks")
 
@@ -208,15 +207,17 @@ class ContentStream:
         self._at_end: Callable[[], None] | None = None
 
     def at_end(self, call: Callable[[], None]) -> None:
-        """Has `call` called once, when the stream is closed. It isn't yet."""
+        """Registers a callback that runs once when the stream is closed. The stream must still be
+        open.
+        """
         assert not self._is_closed
         self._at_end = call
 
     async def read_first(self) -> None:
-        """Reads the first piece, which `open_content` does before it hands the stream out.
+        """Reads the first piece. `open_content` calls this before it returns the stream.
 
         Raises:
-            FileNotFoundError, CorruptionError, DeviceError: as `open_content`.
+            FileNotFoundError, CorruptionError, DeviceError: See `open_content`.
         """
         try:
             self._read_ahead()
@@ -226,15 +227,14 @@ class ContentStream:
             raise
 
     def __aiter__(self) -> ContentStream:
-        """Itself."""
         return self
 
     async def __anext__(self) -> Piece:
-        """The next piece.
+        """Returns the next piece.
 
         Raises:
-            CorruptionError: it isn't what was written, or its blob is gone.
-            DeviceError: it could not be read.
+            CorruptionError: The piece is corrupt, or its blob is missing.
+            DeviceError: The piece could not be read.
         """
         if self._is_closed or (self._ready is None and self._ahead is None):
             raise StopAsyncIteration
@@ -246,7 +246,7 @@ class ContentStream:
         return piece
 
     async def aclose(self) -> None:
-        """Gives the blobs back; after the piece that is being read, if one is."""
+        """Closes the stream. The open blob is closed after any pending read has finished."""
         if self._is_closed:
             return
         self._is_closed = True
@@ -260,7 +260,7 @@ class ContentStream:
             self._tasks.spawn(closing, "close blob")
 
     def _read_ahead(self) -> None:
-        """Starts on the next piece, if there is one. A small one may be there without waiting."""
+        """Starts reading the next piece, if any. A cached piece is available immediately."""
         if self._cursor.is_at_end:
             return
         self._ready = self._cursor.next_piece_cached()
@@ -280,7 +280,7 @@ class ContentStream:
 
 
 class _BlobCursor:
-    """Goes through spans of blobs. Its calls block, and come one after the other."""
+    """Iterates over blob ranges. Calls block and must not run concurrently."""
 
     __slots__ = ("_blobs", "_position", "_reader", "_spans")
 
@@ -288,11 +288,11 @@ class _BlobCursor:
         self._blobs = blobs
         self._spans = deque(spans)
         self._reader: BlobReader | None = None
-        self._position = 0  # within the first span
+        self._position = 0  # The offset within the first span.
 
     @property
     def device(self) -> int:
-        """The device that the next piece is on. It isn't at the end."""
+        """The device that holds the next piece. The cursor must not be at the end."""
         return self._blobs.device_of(self._spans[0].blob_id)
 
     @property
@@ -302,16 +302,18 @@ class _BlobCursor:
 
     @property
     def is_one_piece(self) -> bool:
-        """Whether the next piece is the last one."""
+        """Whether the next piece is the last."""
         return len(self._spans) == 1 and self._next_size_bytes() == self._spans[0].size_bytes
 
     @property
     def is_open(self) -> bool:
-        """Whether there is something to close."""
+        """Whether a blob is open."""
         return self._reader is not None
 
     def next_piece(self) -> Piece:
-        """Reads and verifies. The blob is closed with its last piece, or if this raises."""
+        """Reads and verifies the next piece. The blob is closed after its last piece or on an
+        error.
+        """
         span = self._spans[0]
         size_bytes = self._next_size_bytes()
         try:
@@ -327,8 +329,9 @@ class _BlobCursor:
         return piece
 
     def next_piece_cached(self) -> Piece | None:
-        """As `next_piece`, but doesn't block: None unless the piece is at hand and, where it has to
-        be decrypted, small.
+        """A non-blocking variant of `next_piece`.
+
+        Returns None unless the piece is cached and, if it needs decryption, small.
         """
         size_bytes = self._next_size_bytes()
         span = self._spans[0]
@@ -355,7 +358,7 @@ class _BlobCursor:
         return piece
 
     def close(self) -> None:
-        """Closes the blob that is open, if one is."""
+        """Closes the open blob, if any."""
         if self._reader is not None:
             self._reader.close()
             self._reader = None

@@ -1,14 +1,12 @@
-"""The memory for bodies in a gateway: bounded, however many requests there are.
+"""Limits the memory that a gateway uses for request bodies, regardless of the number of requests.
 
-::
+A buffer of up to 128 KiB is not counted, and a request holds one such buffer at a time. While
+memory is available, an upload uses larger buffers and receives the next buffer while the previous
+buffer is processed. Otherwise the upload uses small buffers sequentially.
 
-    a buffer of up to 128 KiB ──────> a request's own: not counted, and it has one at a time
-    more ── acquire ── there is room ──> large ones, the next gathered while one is dealt with
-                   └── there is none ──> small ones, one after the other
-
-No request waits for room, so that clients which send slowly can't keep it from others. Only a
-document, which has to be in memory as a whole, is refused where there is none, and may come again;
-a share of the room is kept for those.
+Requests never wait for memory, so slow clients cannot starve other clients. Only a document, which
+must fit in memory as a whole, is rejected when memory is exhausted, and the client may retry. A
+share of the memory is reserved for documents.
 """
 
 from __future__ import annotations
@@ -16,22 +14,22 @@ from __future__ import annotations
 from typing import Final
 
 BODY_MEMORY_BYTES_MAX: Final = 256 * 1024 * 1024
-"""Large uploads take up to 3 MiB each: so about 80 of them go at full speed."""
+"""A large upload uses up to 3 MiB, so about 80 uploads can run at full speed."""
 
 UNCOUNTED_BYTES_MAX: Final = 128 * 1024
-"""A buffer of up to this size isn't counted."""
+"""Buffers up to this size are not counted."""
 
 _SHARE_FOR_PIECES: Final = 7 / 8
 
 
 class UploadMemory:
-    """Counts buffers, by their sizes; each is released by its user.
+    """Tracks the total size of the body buffers. The user of each buffer must release the buffer.
 
     Args:
-        size_bytes_max: of all buffers.
+        size_bytes_max: The limit for all buffers together.
 
     Attributes:
-        held_bytes: of all present buffers.
+        held_bytes: The total size of the current buffers.
     """
 
     def __init__(self, size_bytes_max: int = BODY_MEMORY_BYTES_MAX) -> None:
@@ -41,18 +39,18 @@ class UploadMemory:
 
     @property
     def is_full(self) -> bool:
-        """Whether bodies have to come in small pieces."""
+        """Whether request bodies must be received in small pieces."""
         return self.held_bytes >= self._in_pieces_bytes_max
 
     def acquire(self, size_bytes: int) -> bool:
-        """Whether there may be another buffer, which is counted then."""
+        """Reserves memory for a buffer. Returns False if the limit does not allow the buffer."""
         if self.held_bytes + _counted(size_bytes) > self._in_pieces_bytes_max:
             return False
         self.held_bytes += _counted(size_bytes)
         return True
 
     def acquire_for_document(self, size_bytes_before: int, size_bytes: int) -> bool:
-        """Whether the buffer of a document may grow, which is counted as grown then."""
+        """Reserves memory to grow a document's buffer. Returns False if the limit is reached."""
         held_bytes = self.held_bytes + _counted(size_bytes) - _counted(size_bytes_before)
         if held_bytes > self._size_bytes_max:
             return False
@@ -60,8 +58,10 @@ class UploadMemory:
         return True
 
     def hold(self, size_bytes_before: int, size_bytes: int) -> bool:
-        """Counts a buffer that has grown already, be there room or not; returns whether it may grow
-        further. Every piece of every upload comes here.
+        """Counts a buffer that has already grown, and returns whether the buffer may grow further.
+
+        The buffer is counted even if the limit is exceeded. This method runs for every piece of
+        every upload.
         """
         if size_bytes_before > UNCOUNTED_BYTES_MAX:
             self.held_bytes -= size_bytes_before
@@ -70,7 +70,7 @@ class UploadMemory:
         return self.held_bytes < self._in_pieces_bytes_max
 
     def release(self, size_bytes: int) -> None:
-        """A buffer of this size is gone."""
+        """Releases the memory of a buffer of the given size."""
         self.held_bytes -= _counted(size_bytes)
 
 

@@ -1,4 +1,4 @@
-"""All users' buckets, for the admin API."""
+"""Admin API operations on the buckets of all users."""
 
 from __future__ import annotations
 
@@ -25,16 +25,16 @@ if TYPE_CHECKING:
 
 BUCKETS_PER_PAGE: Final = 500
 KNOWS_GIFTS: Final = 3
-"""The cluster version from which on buckets can be handed over."""
+"""The first cluster version that supports transferring a bucket to another owner."""
 
 
 class BucketView(msgspec.Struct, frozen=True):
-    """A bucket, as the admin API shows one.
+    """A bucket as reported by the admin API.
 
     Attributes:
-        owner: the name of the user; empty for one who is gone.
-        object_count, size_bytes: of current versions.
-        noncurrent_count, noncurrent_size_bytes: of versions that newer ones hide.
+        owner: The owner's user name. Empty if the user has been deleted.
+        object_count, size_bytes: Number and total size of the current versions.
+        noncurrent_count, noncurrent_size_bytes: Number and total size of the noncurrent versions.
     """
 
     name: str
@@ -48,7 +48,7 @@ class BucketView(msgspec.Struct, frozen=True):
 
 
 def list_buckets(gateway: Gateway, after: str) -> tuple[list[BucketView], str]:
-    """The next buckets by name, and the name behind which there may be more; empty for none."""
+    """Returns a page of buckets by name, and the marker for the next page (empty at the end)."""
     start = after.encode() + b"\0" if after else b""
     with gateway.index.snapshot() as snapshot:
         rows = snapshot.scan(Table.BUCKETS, start, None, BUCKETS_PER_PAGE)
@@ -71,11 +71,11 @@ def _view(gateway: Gateway, snapshot: Snapshot, bucket: BucketInfo) -> BucketVie
 
 
 async def give_bucket(gateway: Gateway, name: str, user_name: str) -> BucketView:
-    """Hands a bucket over to another user, with all its objects.
+    """Transfers a bucket and all its objects to another user.
 
     Raises:
-        NoSuchBucket, NoSuchUser: there is none of that name.
-        InvalidRequest: regions share the bucket, or nodes of the cluster don't know this yet.
+        NoSuchBucket, NoSuchUser: The bucket or the user does not exist.
+        InvalidRequest: Multi-region replication is enabled, or the cluster version is too old.
     """
     if gateway.settings.other_regions:
         raise InvalidRequest(

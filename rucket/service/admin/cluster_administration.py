@@ -1,4 +1,4 @@
-"""The nodes of the cluster, for the admin API: listing, adding and removing them."""
+"""Admin API operations that list, add and remove cluster nodes."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from rucket.service.gateway import Gateway
 
 ABSENCE_VERSION: Final = 3
-"""The cluster version from which on all nodes know of nodes that are out, and of maintenance."""
+"""The first cluster version that supports marking nodes out and announcing maintenance."""
 
 MAINTENANCE_S_MAX: Final = 30 * 24 * 60 * 60.0
 
@@ -48,16 +48,17 @@ _HAS_LEFT: Final = (
 
 
 class NodeView(msgspec.Struct, frozen=True):
-    """A node, as the admin API shows one.
+    """A node as reported by the admin API.
 
     Attributes:
-        role: leader, follower, learner or unreachable, as the node that is asked sees it.
-        health: healthy, warning (it answers slowly or irregularly) or failed, likewise.
+        role: leader, follower, learner or unreachable, as seen by the node that handles the
+            request.
+        health: healthy, warning (slow or irregular responses) or failed, as seen by the same node.
         state: member, leaving or gone.
-        behind_entries: see `rucket.ports.cluster.MemberView`.
-        work: its backlog, or None if that is unknown.
-        is_counting: whether the node is still counting, so that `work` is only a lower bound.
-        is_out, maintenance_until_ms: see `rucket.model.records.ClusterNode`.
+        behind_entries: See `rucket.ports.cluster.MemberView`.
+        work: The node's repair backlog, or None if unknown.
+        is_counting: Whether the node is still counting, so that `work` is only a lower bound.
+        is_out, maintenance_until_ms: See `rucket.model.records.ClusterNode`.
     """
 
     name: str
@@ -76,11 +77,11 @@ class NodeView(msgspec.Struct, frozen=True):
 
 
 class PlacementView(msgspec.Struct, frozen=True):
-    """How copies are spread over the nodes.
+    """The replica placement settings of the cluster.
 
     Attributes:
-        agreed: the setting that all nodes follow; None while they have agreed on none.
-        differing: other settings, by the name of their node.
+        agreed: The active setting, or None if the nodes have not agreed on a setting yet.
+        differing: The settings that differ from the active setting, by node name.
     """
 
     agreed: str | None
@@ -91,9 +92,9 @@ class Change(msgspec.Struct, frozen=True):
     """The effect of adding or removing a node.
 
     Attributes:
-        moved_share: of all stored data.
-        is_planned: whether nothing was changed.
-        is_there: whether the node answers now. A node that doesn't can't leave by itself.
+        moved_share: The fraction of all stored data that has to move.
+        is_planned: Whether this was a dry run.
+        is_there: Whether the node is reachable. An unreachable node cannot leave gracefully.
     """
 
     name: str
@@ -106,8 +107,8 @@ class Rebalance(msgspec.Struct, frozen=True):
     """The progress of a rebalance.
 
     Attributes:
-        nodes: the backlog of each; see `rucket.ports.cluster.RepairBacklog.work`.
-        counting: the nodes whose backlog is only a lower bound, because they are still counting.
+        nodes: The backlog of each node. See `rucket.ports.cluster.RepairBacklog.work`.
+        counting: The nodes whose backlog is only a lower bound, because they are still counting.
     """
 
     is_paused: bool
@@ -116,10 +117,10 @@ class Rebalance(msgspec.Struct, frozen=True):
 
 
 def cluster_of(gateway: Gateway) -> tuple[Cluster, RepairBacklog]:
-    """The way to the others.
+    """Returns the gateway's cluster and repair backlog ports.
 
     Raises:
-        InvalidRequest: there are none.
+        InvalidRequest: The server is not part of a cluster.
     """
     if gateway.cluster is None or gateway.repair_backlog is None:
         raise InvalidRequest("This server is the only node of its cluster.")
@@ -127,7 +128,7 @@ def cluster_of(gateway: Gateway) -> tuple[Cluster, RepairBacklog]:
 
 
 async def see_cluster(gateway: Gateway) -> ClusterView:
-    """The cluster, as this node sees it; where it can't serve, with the reason."""
+    """Returns this node's view of the cluster, including the reason if the node cannot serve."""
     cluster, _ = cluster_of(gateway)
     now_ms = gateway.clock.wall_ms()
     known = _known(gateway)
@@ -162,12 +163,12 @@ async def _see(gateway: Gateway, cluster: Cluster, known: Mapping[str, ClusterNo
             f"no other node has answered within {_REASON_S_MAX:g} s: see the logs of all nodes"
         )
     else:
-        return await cluster.view()  # there may have been no leader a moment ago
+        return await cluster.view()  # A leader may have been elected since the first view.
     return msgspec.structs.replace(view, is_ready=False, trouble=trouble)
 
 
 async def list_nodes(gateway: Gateway) -> list[NodeView]:
-    """All nodes, without those that are gone."""
+    """Returns all nodes that have not been removed."""
     cluster, repair_backlog = cluster_of(gateway)
     view = await cluster.view()
     work = await gateway.tasks.run_blocking(repair_backlog.work)
@@ -197,7 +198,7 @@ async def list_nodes(gateway: Gateway) -> list[NodeView]:
 
 
 def see_placement(gateway: Gateway) -> PlacementView:
-    """The setting that the nodes have agreed on, and the nodes with another one."""
+    """Returns the agreed placement setting and the nodes that are configured differently."""
     with gateway.index.snapshot() as snapshot:
         placement = agreed_placement(snapshot)
     agreed = placement.choice
@@ -215,11 +216,11 @@ def _known(gateway: Gateway) -> dict[str, ClusterNode]:
 async def add_node(
     gateway: Gateway, name: str, address: str, *, may_vote: bool, is_planned: bool
 ) -> Change:
-    """Has a node belong to the cluster; it may be started before or after.
+    """Adds a node to the cluster. The node may be started before or after this call.
 
     Raises:
-        InvalidArgument: name or address can't be one.
-        InvalidRequest: it belongs to the cluster already, or another one has a port of the address.
+        InvalidArgument: The name or the address is invalid.
+        InvalidRequest: The node is already in the cluster, or another node uses one of its ports.
     """
     _, repair_backlog = cluster_of(gateway)
     if _NAME.fullmatch(name) is None:
@@ -254,7 +255,7 @@ async def add_node(
 def _share_a_port(place: BindAddress, node: ClusterNode) -> bool:
     try:
         return share_a_port(place, parse_bind_address(node.address))
-    except ValueError:  # it is nowhere
+    except ValueError:  # The node has no valid address.
         return False
 
 
@@ -265,14 +266,15 @@ def _present(gateway: Gateway) -> dict[str, ClusterNode]:
 
 
 async def remove_node(gateway: Gateway, name: str, *, is_lost: bool, is_planned: bool) -> Change:
-    """Has a node leave the cluster: it is gone once others have all its data. One that `is_lost` is
-    gone at once, and its data with it.
+    """Removes a node from the cluster once its data has moved to other nodes.
+
+    If `is_lost` is set, the node is removed immediately and its data is abandoned.
 
     Raises:
-        NoSuchNode: there is none of that name.
-        RegionNeedsNode: too few nodes would be left; or a reachable node is forced out although
-            too few nodes are reachable, although it is not safe to destroy, or while another
-            removal begins.
+        NoSuchNode: The node does not exist.
+        RegionNeedsNode: Too few nodes would remain. Also raised for the forced removal of a
+            reachable node if too few nodes are reachable, the node is not safe to destroy, or
+            another removal starts concurrently.
     """
     cluster, repair_backlog = cluster_of(gateway)
     present = _present(gateway)
@@ -281,7 +283,7 @@ async def remove_node(gateway: Gateway, name: str, *, is_lost: bool, is_planned:
     with gateway.index.snapshot() as snapshot:
         version = cluster_version(snapshot)
     if refusal := removal_refusal(present.values(), present[name], version):
-        raise RegionNeedsNode(refusal)  # `apply` decides; a plan is told so, too
+        raise RegionNeedsNode(refusal)  # `apply` checks too, but a dry run needs this.
     left = [
         node for node in present.values() if node.name != name and node.state is NodeState.MEMBER
     ]
@@ -306,7 +308,7 @@ async def remove_node(gateway: Gateway, name: str, *, is_lost: bool, is_planned:
 
 
 def _departed(gateway: Gateway) -> dict[str, NodeState]:
-    """The nodes that are leaving or gone."""
+    """Returns the nodes that are leaving or have been removed."""
     nodes = _known(gateway).values()
     return {node.name: node.state for node in nodes if node.state is not NodeState.MEMBER}
 
@@ -314,7 +316,10 @@ def _departed(gateway: Gateway) -> dict[str, NodeState]:
 async def _require_safe_to_destroy(
     gateway: Gateway, name: str, departed: Mapping[str, NodeState]
 ) -> None:
-    """Leaving nodes do not count, because their own forced removal may be in progress."""
+    """Raises unless the node is safe to destroy.
+
+    Leaving nodes do not count, because their own forced removal may be in progress.
+    """
     leaving = sorted({each for each in departed if departed[each] is NodeState.LEAVING} - {name})
     verdict = await check_nodes(gateway, [name, *leaving], Check.DESTROY)
     if not verdict.is_safe:
@@ -326,13 +331,13 @@ async def _require_safe_to_destroy(
 
 
 async def _claim_removal(gateway: Gateway, node: ClusterNode, departed: Collection[str]) -> None:
-    """Marks a node as leaving, and confirms that no other removal began during its check.
+    """Marks a node as leaving, and confirms that no other removal began during the safety check.
 
-    The Raft log orders the marks. Of two concurrent removals, the later one therefore sees the
-    earlier one, so they never both rely on the data of the other node.
+    The Raft log orders the state changes. The later of two concurrent removals therefore sees the
+    earlier removal, so the two never rely on each other's data.
 
     Args:
-        departed: the nodes that the check did not count.
+        departed: The nodes that the safety check did not count.
     """
     cluster, _ = cluster_of(gateway)
     await _set_state(gateway, node.name, NodeState.LEAVING)
@@ -352,16 +357,17 @@ async def _set_state(gateway: Gateway, name: str, state: NodeState) -> None:
 
 
 async def announce_maintenance(gateway: Gateway, name: str, duration_s: float) -> int:
-    """Announces maintenance of a node: while it is away, its replicas aren't made elsewhere for
-    `duration_s` from now on; 0 ends the maintenance.
+    """Starts maintenance on a node for `duration_s` seconds, or ends it if `duration_s` is 0.
+
+    During maintenance, the node's replicas are not rebuilt elsewhere while the node is down.
 
     Returns:
-        Until when, in Unix milliseconds; 0 after its end.
+        The end of the maintenance in Unix milliseconds, or 0 if it was ended.
 
     Raises:
-        InvalidArgument: it can't take so long.
-        InvalidRequest: a node doesn't know of maintenance yet.
-        NoSuchNode: there is none of that name.
+        InvalidArgument: The duration is out of range.
+        InvalidRequest: The cluster version does not support maintenance.
+        NoSuchNode: The node does not exist.
     """
     cluster_of(gateway)
     if not 0 <= duration_s <= MAINTENANCE_S_MAX:
@@ -377,7 +383,7 @@ async def announce_maintenance(gateway: Gateway, name: str, duration_s: float) -
 
 
 async def see_rebalance(gateway: Gateway) -> Rebalance:
-    """The progress of the present rebalance."""
+    """Returns the progress of the current rebalance."""
     _, repair_backlog = cluster_of(gateway)
     with gateway.index.snapshot() as snapshot:
         is_paused = snapshot.get(Table.META, MOVING_PAUSED) is not None
@@ -390,7 +396,7 @@ async def see_rebalance(gateway: Gateway) -> Rebalance:
 
 
 async def pause_rebalance(gateway: Gateway, *, is_paused: bool) -> Rebalance:
-    """Pauses the rebalance, or resumes it; under-replicated objects are repaired all the same."""
+    """Pauses or resumes rebalancing. Under-replicated objects are repaired either way."""
     cluster_of(gateway)
     command = PauseMoving(new_commit_id(gateway), is_paused)
     committed(await gateway.commits.commit(command))

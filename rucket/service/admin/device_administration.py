@@ -1,4 +1,4 @@
-"""The devices of a node, for the admin API: how they are, and taking a dead one off the books."""
+"""Admin API operations that report the state of a node's devices and forget lost devices."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def _devices(gateway: Gateway) -> Devices:
 
 
 async def list_devices(gateway: Gateway) -> list[DeviceView]:
-    """All devices, by number. Of a device that doesn't answer, only that is known."""
+    """Returns all devices by number. An unresponsive device is reported without details."""
     devices, tasks = _devices(gateway), gateway.tasks
     views = []
     for number, path in sorted((await tasks.run_blocking(devices.paths)).items()):
@@ -34,14 +34,15 @@ async def list_devices(gateway: Gateway) -> list[DeviceView]:
 
 
 async def find_losses(gateway: Gateway, number: int, after: str) -> Losses | None:
-    """The objects that are lost with a device; None where other nodes have copies.
+    """Returns the objects lost with a device, or None in a cluster, where other nodes have
+    replicas.
 
     Args:
-        after: where to go on; empty to begin.
+        after: The marker from the previous page, or an empty string for the first page.
 
     Raises:
-        InvalidArgument: there is no such device, or `after` is none that was given.
-        InvalidRequest: the device isn't lost.
+        InvalidArgument: The device does not exist, or `after` is invalid.
+        InvalidRequest: The device is not lost.
     """
     await _require_lost(gateway, number)
     if gateway.cluster is not None:
@@ -53,7 +54,7 @@ async def find_losses(gateway: Gateway, number: int, after: str) -> Losses | Non
 
 
 async def forget_device(gateway: Gateway, number: int) -> None:
-    """Takes a lost device off the books. Raises as `find_losses`."""
+    """Permanently writes off a lost device. Raises the same errors as `find_losses`."""
     await _require_lost(gateway, number)
     await gateway.tasks.run_blocking(_devices(gateway).forget, number)
 

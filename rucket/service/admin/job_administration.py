@@ -1,4 +1,4 @@
-"""The background jobs of all nodes, for the admin API: how they are, and their switches."""
+"""Admin API operations that report and control the background jobs of all nodes."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ if TYPE_CHECKING:
 
 
 class JobsView(msgspec.Struct, frozen=True):
-    """All jobs.
+    """The status of all jobs.
 
     Attributes:
-        nodes: the jobs of each node, by its name; None for one that doesn't say.
-        paused: names of jobs that are paused, on all nodes.
+        nodes: The jobs of each node, by node name. None for a node that does not respond.
+        paused: The names of the paused jobs. A pause applies to all nodes.
     """
 
     nodes: dict[str, tuple[JobStatus, ...] | None]
@@ -30,7 +30,7 @@ class JobsView(msgspec.Struct, frozen=True):
 
 
 async def list_jobs(gateway: Gateway) -> JobsView:
-    """How all jobs are."""
+    """Returns the status of all jobs on all nodes."""
     assert gateway.jobs is not None, "gateway processes know them"
     nodes = await gateway.tasks.run_blocking(gateway.jobs.status)
     with gateway.index.snapshot() as snapshot:
@@ -48,11 +48,11 @@ async def list_jobs(gateway: Gateway) -> JobsView:
 
 
 async def switch_job(gateway: Gateway, name: str, *, is_paused: bool) -> JobsView:
-    """Pauses a job on all nodes until it is resumed, or resumes it.
+    """Pauses or resumes a job on all nodes.
 
     Raises:
-        InvalidArgument: there is no such job.
-        InvalidRequest: it is one of clusters, and this is a single server.
+        InvalidArgument: The job does not exist.
+        InvalidRequest: The job exists only in clusters, and this is a single server.
     """
     if _known(name) is JobName.REBALANCE:
         await pause_rebalance(gateway, is_paused=is_paused)
@@ -63,11 +63,11 @@ async def switch_job(gateway: Gateway, name: str, *, is_paused: bool) -> JobsVie
 
 
 async def run_job(gateway: Gateway, name: str) -> None:
-    """Has a job run now, on all nodes that do it.
+    """Runs a job immediately on all nodes that are responsible for it.
 
     Raises:
-        InvalidArgument: there is no such job.
-        InvalidRequest: it is paused, or goes on by itself.
+        InvalidArgument: The job does not exist.
+        InvalidRequest: The job is paused, or runs continuously without a schedule.
     """
     if _known(name) is JobName.REBALANCE:
         raise InvalidRequest("The job rebalance has no schedule: it runs unless it is paused.")

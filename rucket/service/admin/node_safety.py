@@ -1,7 +1,8 @@
-"""Decides whether nodes can be stopped or destroyed, from the actual redundancy and quorum.
+"""Decides whether nodes can be stopped or destroyed, based on actual redundancy and quorum.
 
-An answer describes the moment of the check and reserves nothing. Source: Ceph's ``osd ok-to-stop``
-and ``osd safe-to-destroy``.
+A verdict describes the moment of the check and reserves nothing.
+
+Source: Ceph's ``osd ok-to-stop`` and ``osd safe-to-destroy``.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ _VOTING_ROLES: Final = ("leader", "follower")
 
 @enum.unique
 class Check(enum.Enum):
-    """What must remain true without the nodes. The value completes a refusal's message."""
+    """The condition that must hold without the nodes. Each value completes the refusal message."""
 
     STOP = "would be unreadable"
     DESTROY = "would be lost, or left without a spare fragment or replica"
@@ -39,12 +40,12 @@ class Check(enum.Enum):
 
 
 class Verdict(msgspec.Struct, frozen=True):
-    """The answer to a check.
+    """The result of a safety check.
 
     Attributes:
-        reasons: why the action is unsafe. Empty if it is safe.
-        checked_blobs: how many blobs were examined. The check ends early once it has a reason.
-        objects: some of the objects at risk.
+        reasons: The reasons why the action is unsafe. Empty if it is safe.
+        checked_blobs: The number of blobs examined. The check stops at the first problem.
+        objects: A sample of the objects at risk.
     """
 
     nodes: tuple[str, ...]
@@ -88,7 +89,7 @@ async def check_nodes(gateway: Gateway, names: Collection[str], check: Check) ->
 
 
 def is_at_risk(blob: BlobRedundancy, check: Check) -> bool:
-    """Whether a blob forbids the action."""
+    """Returns whether the action would put a blob at risk."""
     if not blob.is_affected:
         return False
     if check is Check.STOP:
@@ -113,7 +114,9 @@ def _require_known(gateway: Gateway, names: Collection[str]) -> None:
 
 
 async def _missing_quorum(gateway: Gateway, names: Collection[str]) -> tuple[str, ...]:
-    """The reason why Raft or writes of replicas would lack a quorum without the nodes, if any."""
+    """Returns the reason why Raft or replica writes would lack a quorum without the nodes, if
+    any.
+    """
     assert gateway.cluster is not None, "only the nodes of clusters are checked"
     assert gateway.repair_backlog is not None, "only the nodes of clusters are checked"
     view = await gateway.cluster.view()

@@ -1,4 +1,4 @@
-"""The location of an object: the nodes that have its bytes, for the admin API."""
+"""Reports which nodes store an object's data, for the admin API."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ if TYPE_CHECKING:
     from rucket.service.gateway import Gateway
 
 LOCATED_MAX: Final = 100
-"""Of a larger number of blobs, the first ones are looked for: each node is asked for each."""
+"""Maximum number of blobs to locate, because every node is queried for every blob."""
 
 
 class Location(msgspec.Struct, frozen=True):
-    """The location of an object's bytes.
+    """The location of an object's data.
 
     Attributes:
-        is_inline: whether they are with the metadata, on all nodes.
-        blobs: where these are, of `LOCATED_MAX` at most.
+        is_inline: Whether the data is stored with the metadata, on all nodes.
+        blobs: The locations of the first `LOCATED_MAX` blobs.
     """
 
     bucket: str
@@ -40,12 +40,12 @@ class Location(msgspec.Struct, frozen=True):
 async def locate_object(
     gateway: Gateway, bucket_name: str, key: str, version_id: str | None
 ) -> Location:
-    """The location of a version of an object; None for `version_id` is the newest.
+    """Locates a version of an object, or the newest version if `version_id` is None.
 
     Raises:
-        InvalidRequest: this server is the only node.
-        NoSuchBucket, NoSuchKey, NoSuchVersion: there is none.
-        InvalidArgument: `version_id` can't be one.
+        InvalidRequest: The server is not part of a cluster.
+        NoSuchBucket, NoSuchKey, NoSuchVersion: The bucket, object or version does not exist.
+        InvalidArgument: `version_id` is malformed.
     """
     _, repair_backlog = cluster_of(gateway)
     wanted = None if version_id is None else parse_version_id(version_id)

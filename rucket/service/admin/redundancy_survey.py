@@ -1,6 +1,6 @@
-"""Surveys the actual redundancy of all referenced blobs, by asking the nodes what they hold.
+"""Measures the actual redundancy of all referenced blobs by querying the nodes.
 
-The time of a survey is proportional to the number of blobs, and its memory is bounded.
+A survey takes time proportional to the number of blobs, and uses bounded memory.
 """
 
 from __future__ import annotations
@@ -64,10 +64,11 @@ class AffectedObject(msgspec.Struct, frozen=True):
 class LostObjects(msgspec.Struct, frozen=True):
     """A page of the objects that cannot be read.
 
-    An object is lost if its `unreachable` is empty. Otherwise those nodes may hold what is missing.
+    An object is lost if its `unreachable` list is empty. Otherwise, the listed nodes may hold the
+    missing data.
 
     Attributes:
-        next: the `after` parameter of the next page, or empty on the last page.
+        next: The `after` parameter for the next page, or an empty string on the last page.
     """
 
     objects: tuple[AffectedObject, ...]
@@ -128,7 +129,7 @@ async def _examine(
 async def affected_objects(
     gateway: Gateway, blobs: Sequence[BlobRedundancy]
 ) -> list[AffectedObject]:
-    """The objects that reference the blobs, sorted by bucket and key. Reads all object rows."""
+    """Returns the objects that reference the blobs, by bucket and key. Reads all object rows."""
     if not blobs:
         return []
     search = BlobUserSearch(gateway.index, [BlobId(blob.blob_id) for blob in blobs], None)

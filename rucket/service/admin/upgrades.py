@@ -1,4 +1,4 @@
-"""The finishing step of an upgrade: from then on the new release writes its own formats."""
+"""Finalizes an upgrade, after which the new release writes its own formats."""
 
 from __future__ import annotations
 
@@ -23,11 +23,10 @@ class Upgrade(msgspec.Struct, frozen=True):
     """The state of an upgrade.
 
     Attributes:
-        is_finished: whether this release writes its own formats, so that the one before can't be
-            used again.
-        hindrance: why it can't be finished now; empty where it can, or is.
-        cluster_version: in force.
-        newest_version: the newest that this release knows.
+        is_finished: Whether the upgrade is finalized, so that a rollback is no longer possible.
+        hindrance: The reason why the upgrade cannot be finalized now, or an empty string.
+        cluster_version: The active cluster version.
+        newest_version: The newest cluster version that this release supports.
     """
 
     is_finished: bool
@@ -43,13 +42,13 @@ class Upgrade(msgspec.Struct, frozen=True):
 
 
 async def see_upgrade(gateway: Gateway) -> Upgrade:
-    """Whether the upgrade to this release is finished, or can be."""
+    """Reports whether the upgrade to this release is finalized or can be finalized."""
     view = None if gateway.cluster is None else await gateway.cluster.view()
     return upgrade_of(gateway, view)
 
 
 def upgrade_of(gateway: Gateway, view: ClusterView | None) -> Upgrade:
-    """The same, from a view of the cluster; None for a server on its own."""
+    """Computes the upgrade state from a cluster view, which is None for a standalone server."""
     with gateway.index.snapshot() as snapshot:
         version = cluster_version(snapshot)
         nodes = cluster_nodes(snapshot)
@@ -75,10 +74,10 @@ def _hindrance(view: ClusterView, names: set[str]) -> str:
 
 
 async def finish_upgrade(gateway: Gateway) -> Upgrade:
-    """Has this release write its own formats, on all nodes. Does nothing where it does already.
+    """Finalizes the upgrade on all nodes. Does nothing if it is already finalized.
 
     Raises:
-        InvalidRequest: some nodes run an earlier release, or don't answer.
+        InvalidRequest: Some nodes run an earlier release or are unreachable.
     """
     upgrade = await see_upgrade(gateway)
     if upgrade.is_finished:

@@ -1,4 +1,4 @@
-"""ACLs: the permissions that are granted on a bucket or an object, beside its owner.
+"""Access control lists (ACLs), which grant permissions on a bucket or object.
 
 Source: S3 User Guide, "Access control list (ACL) overview", "Canned ACL".
 """
@@ -23,7 +23,7 @@ _PUBLIC_GROUPS = frozenset({ALL_USERS, AUTHENTICATED_USERS})
 
 
 class Grant(Configuration, frozen=True):
-    """A permission and its grantee: the canonical id of a user, or the URI of a group."""
+    """A permission and its grantee, which is either a canonical user ID or a group URI."""
 
     permission: str
     grantee_id: str = ""
@@ -31,14 +31,17 @@ class Grant(Configuration, frozen=True):
 
 
 class AccessControlList(Configuration, frozen=True):
-    """The grants, in order."""
+    """An ordered list of grants."""
 
     grants: tuple[Grant, ...] = ()
 
     def grant_to(
         self, requester: Requester, permission: str, *, ignores_public: bool
     ) -> Grant | None:
-        """The grant of a permission to a requester; `ignores_public` leaves out public ones."""
+        """Returns a grant that gives the requester a permission, if any.
+
+        Public grants are skipped if `ignores_public` is set.
+        """
         for grant in self.grants:
             if grant.permission not in (permission, FULL_CONTROL):
                 continue
@@ -57,7 +60,7 @@ class AccessControlList(Configuration, frozen=True):
 
     @property
     def is_public(self) -> bool:
-        """Whether a grant is to the public."""
+        """Whether any grant is to a public group."""
         return any(grant.group in _PUBLIC_GROUPS for grant in self.grants)
 
 
@@ -70,7 +73,7 @@ CANNED_ACLS = frozenset(
 
 
 def canned_acl(name: str, owner_id: str, bucket_owner_id: str) -> AccessControlList:
-    """The grants of a canned ACL: those of groups before the owner's."""
+    """Expands a canned ACL. Group grants come before the owner's grant."""
     groups = {
         "public-read": [Grant(permission=READ, group=ALL_USERS)],
         "public-read-write": [
@@ -91,7 +94,7 @@ def canned_acl(name: str, owner_id: str, bucket_owner_id: str) -> AccessControlL
 
 
 def stored_acl(stored: bytes | None, owner_id: str) -> AccessControlList:
-    """The ACL of a row; without one, the owner alone has full control."""
+    """Decodes a stored ACL. If none is stored, only the owner has access, with full control."""
     if stored is None:
         return AccessControlList(grants=(Grant(permission=FULL_CONTROL, grantee_id=owner_id),))
     return decode_configuration(AccessControlList, stored)

@@ -1,8 +1,10 @@
-"""The actions that S3 policies know, and their permissions in ACLs.
+"""The actions that S3 policies support, and the ACL permissions that correspond to them.
 
-A policy that names another action has a typing error, and would protect nothing. Source: Service
-Authorization Reference, "Actions, resources, and condition keys for Amazon S3"; S3 User Guide,
-"Access control list (ACL) overview", "Mapping of ACL permissions and access policy permissions".
+Any other action in a policy is a typo and would protect nothing.
+
+Source: Service Authorization Reference, "Actions, resources, and condition keys for Amazon S3", and
+S3 User Guide, "Access control list (ACL) overview" and "Mapping of ACL permissions and access
+policy permissions".
 """
 
 from __future__ import annotations
@@ -31,7 +33,7 @@ ACTIONS_WITHOUT_VERSION = frozenset(
     ListMultipartUploadParts PutObject
     """.split()
 )
-"""Actions on objects that the bucket decides alone, whichever user owns an object of that key."""
+"""Object actions that are authorized by the bucket alone, regardless of who owns the object."""
 
 BUCKET_ACTIONS = frozenset(
     f"s3:{name}"
@@ -71,8 +73,9 @@ BUCKET_PERMISSIONS = {
     "s3:GetBucketAcl": READ_ACP,
     "s3:PutBucketAcl": WRITE_ACP,
 }
-"""The permission in a bucket's ACL that an action takes; other actions can't be granted so.
-Permission to write includes deletion, but not of versions for good.
+"""The bucket ACL permission that each action requires. ACLs cannot grant other bucket actions.
+
+WRITE includes deleting objects, but not permanently deleting versions.
 """
 
 OBJECT_PERMISSIONS = {
@@ -85,4 +88,4 @@ OBJECT_PERMISSIONS = {
     "s3:PutObjectAcl": WRITE_ACP,
     "s3:PutObjectVersionAcl": WRITE_ACP,
 }
-"""The same of an object's ACL."""
+"""The object ACL permission that each action requires."""

@@ -1,15 +1,13 @@
-"""Bucket policies: the accepted documents, and their effect on a request.
+"""Parses bucket policies and evaluates them against requests.
 
-::
+A statement matches when its principal, action, resource and all conditions match. A matching Deny
+statement always wins. Otherwise, a matching Allow statement allows the request. If no statement
+matches, ownership and ACLs decide.
 
-    a statement that denies and fits ──> DENY, whatever else there is
-    a statement that allows and fits ──> ALLOW
-    neither                          ──> nothing: ownership and ACLs decide
+Parsed policies are cached by document, and each policy caches the relevant statements per action.
 
-A statement fits when principal, action, resource and every condition do. Documents are read once
-and remembered by their bytes; for each action, a policy knows the statements that can matter.
-Source: IAM User Guide, "IAM JSON policy elements reference"; S3 User Guide, "Bucket policies for
-Amazon S3" and "The meaning of 'public'".
+Source: IAM User Guide, "IAM JSON policy elements reference", and S3 User Guide, "Bucket policies
+for Amazon S3" and "The meaning of 'public'".
 """
 
 from __future__ import annotations
@@ -54,10 +52,10 @@ _FIXED_KEYS = frozenset(
     s3:dataaccesspointaccount s3:dataaccesspointarn s3:x-amz-server-side-encryption-aws-kms-key-id
     """.split()
 )
-"""A statement that demands a fixed value of one of them isn't public."""
+"""A statement that requires a fixed value for any of these condition keys is not public."""
 
 _FIXED_NETWORK_BITS = {4: 8, 6: 32}
-"""By version of IP: broader networks are the public."""
+"""Minimum prefix length per IP version. Broader networks count as public."""
 
 _REMEMBERED_ACTIONS_MAX = 1024
 _ACCOUNT = re.compile(r"[0-9]{12}")
@@ -73,22 +71,22 @@ class Effect(enum.Enum):
 
 
 class Principals(NamedTuple):
-    """The principals of a statement: everybody, or those with one of these names."""
+    """The principals of a statement, which are either everyone or a set of names."""
 
     is_everybody: bool
     names: frozenset[str]
 
     def include(self, names: frozenset[str]) -> bool:
-        """Whether a requester with these names is among them."""
+        """Returns whether a requester with these names is among the principals."""
         return self.is_everybody or not self.names.isdisjoint(names)
 
 
 class Statement(NamedTuple):
-    """A statement; with `excludes_…` it is about all others than the named ones.
+    """A policy statement. An `excludes_…` flag represents NotPrincipal, NotAction or NotResource.
 
     Attributes:
-        number: its place in the document, from 1.
-        actions: all that it names, wildcards resolved.
+        number: The 1-based position of the statement in the document.
+        actions: The listed actions, with wildcards expanded.
     """
 
     number: int
@@ -104,20 +102,21 @@ class Statement(NamedTuple):
 
     @property
     def actions_meant(self) -> frozenset[str]:
-        """All that it can matter for."""
+        """The actions this statement applies to, with `NotAction` expanded."""
         return ACTIONS - self.actions if self.excludes_actions else self.actions
 
     def is_about(self, action: str) -> bool:
-        """Whether it can matter for an action."""
+        """Returns whether this statement applies to an action."""
         return (action in self.actions) != self.excludes_actions
 
     def fits(self, names: frozenset[str], resource: str, known: Known, find: Lookup) -> bool:
-        """Whether it is about this request, whose action it is about.
+        """Returns whether this statement matches a request. The caller has already matched the
+        action.
 
         Args:
-            names: all that a policy may call the requester.
+            names: All names by which a policy may refer to the requester.
             resource: ``bucket`` or ``bucket/key``.
-            find: the values of variables.
+            find: Looks up the values of policy variables.
         """
         if self.principals.include(names) == self.excludes_principals:
             return False
@@ -136,14 +135,14 @@ class Statement(NamedTuple):
 
     @property
     def is_public(self) -> bool:
-        """Whether it allows something to the public."""
+        """Whether this statement grants public access."""
         if self.effect is Effect.DENY or not self.principals.is_everybody:
             return False
         return not any(_names_somebody(condition) for condition in self.conditions)
 
 
 class BucketPolicy:
-    """A policy that has been read."""
+    """A parsed policy."""
 
     def __init__(self, statements: Sequence[Statement]) -> None:
         self.statements = tuple(statements)
@@ -153,10 +152,10 @@ class BucketPolicy:
     def evaluate(
         self, names: frozenset[str], action: str, resource: str, known: Known
     ) -> Statement | None:
-        """The statement that decides; None where the policy says nothing.
+        """Returns the deciding statement, or None if no statement matches.
 
         Args:
-            action: as ``s3:GetObject``.
+            action: An action name such as ``s3:GetObject``.
             resource: ``bucket`` or ``bucket/key``.
         """
         statements = self._by_action.get(action)
@@ -173,10 +172,10 @@ class BucketPolicy:
 
 @lru_cache(maxsize=_REMEMBERED_POLICIES_MAX)
 def read_policy(document: bytes) -> BucketPolicy:
-    """The policy in a document.
+    """Parses a bucket policy document.
 
     Raises:
-        MalformedPolicy: it is none; the message says why.
+        MalformedPolicy: The document is invalid. The message gives the reason.
     """
     if len(document) > POLICY_SIZE_BYTES_MAX:
         raise MalformedPolicy("Policies must be smaller than 20 KB.")
@@ -190,10 +189,10 @@ def read_policy(document: bytes) -> BucketPolicy:
 
 
 def read_statements(document: bytes) -> tuple[list[dict[str, Any]], bool]:
-    """The statements of a policy of any kind, and whether ``${`` begins a variable there.
+    """Returns the raw statements of any kind of policy, and whether it supports ``${`` variables.
 
     Raises:
-        MalformedPolicy: it is none.
+        MalformedPolicy: The document is invalid.
     """
     try:
         policy = json.loads(document.decode("utf-8-sig"), object_pairs_hook=_without_repetition)
@@ -222,10 +221,10 @@ def read_statements(document: bytes) -> tuple[list[dict[str, Any]], bool]:
 
 
 def check_policy(document: bytes, bucket: str) -> BucketPolicy:
-    """The policy in a document that is meant for a bucket.
+    """Parses a policy document and validates it for a specific bucket.
 
     Raises:
-        MalformedPolicy: it is none, or about other buckets.
+        MalformedPolicy: The document is invalid or refers to other buckets.
     """
     policy = read_policy(document)
     for item in read_statements(document)[0]:
@@ -279,7 +278,7 @@ def _statement(number: int, item: dict[str, Any], *, has_variables: bool) -> Sta
 
 
 def effect_of(item: dict[str, Any]) -> Effect:
-    """The effect of a statement."""
+    """Parses the effect of a statement."""
     try:
         return Effect(item.get("Effect"))
     except ValueError as error:
@@ -287,7 +286,9 @@ def effect_of(item: dict[str, Any]) -> Effect:
 
 
 def one_of(item: dict[str, Any], name: str) -> tuple[Any, bool]:
-    """An element that may stand there as its opposite, and whether it does."""
+    """Returns the value of an element or its ``Not`` form, and whether the ``Not`` form was
+    used.
+    """
     opposite = f"Not{name}"
     if (name in item) == (opposite in item):
         raise MalformedPolicy(f"Missing required field {name}, or it is given with {opposite}")
@@ -295,7 +296,7 @@ def one_of(item: dict[str, Any], name: str) -> tuple[Any, bool]:
 
 
 def texts_of(value: Any, name: str) -> list[str]:
-    """A text, or several."""
+    """Parses a value that may be a string or a list of strings."""
     texts = [value] if isinstance(value, str) else value
     if not isinstance(texts, list) or not texts or not all(isinstance(t, str) for t in texts):
         raise MalformedPolicy(f"{name} must be a text or a list of texts, and not empty")
@@ -319,7 +320,9 @@ def _principals(value: Any) -> Principals:
 
 
 def _is_principal(kind: str, name: str) -> bool:
-    """Whether it can name a principal. A wildcard can't: a denial with one would deny nothing."""
+    """Returns whether a principal is valid. Wildcards are rejected, as a Deny would match no
+    user.
+    """
     if kind != "AWS":
         return bool(name) and name != "*"
     return (
@@ -331,7 +334,7 @@ def _is_principal(kind: str, name: str) -> bool:
 
 @lru_cache(maxsize=_REMEMBERED_ACTIONS_MAX)
 def _actions(text: str) -> frozenset[str]:
-    """The actions that a policy names by `text`."""
+    """Expands an action pattern into the matching actions."""
     pattern = Pattern(text, has_variables=False, ignores_case=True)
     found = frozenset(action for action in ACTIONS if pattern.fits(action))
     if not found:
@@ -348,7 +351,7 @@ def _resource(text: str, *, has_variables: bool) -> Pattern:
 
 
 def conditions_of(item: dict[str, Any], *, has_variables: bool) -> tuple[Condition, ...]:
-    """The conditions of a statement."""
+    """Parses the conditions of a statement."""
     value = item.get("Condition", {})
     if not isinstance(value, dict):
         raise MalformedPolicy("Condition must be an object")
@@ -372,7 +375,9 @@ def conditions_of(item: dict[str, Any], *, has_variables: bool) -> tuple[Conditi
 
 
 def _names_somebody(condition: Condition) -> bool:
-    """Whether a condition demands a fixed value of one of `_FIXED_KEYS`, without wildcards."""
+    """Returns whether a condition requires a fixed, wildcard-free value for a key in
+    `_FIXED_KEYS`.
+    """
     if condition.is_negated or condition.holds_if_missing or condition.quantifier == FOR_ALL_VALUES:
         return False
     if condition.key.lower() not in _FIXED_KEYS:

@@ -1,8 +1,10 @@
-"""The keys that conditions of policies may ask for.
+"""The condition keys that policies may use.
 
-A policy with another one has a typing error, or needs a fact that requests here never have: a
-denial would never come true, and protect nothing. Source: Service Authorization Reference,
-"Condition keys for Amazon S3"; IAM User Guide, "AWS global condition context keys".
+Any other key is a typo or depends on information that Rucket does not have. A Deny statement with
+such a key would never match and would protect nothing.
+
+Source: Service Authorization Reference, "Condition keys for Amazon S3", and IAM User Guide, "AWS
+global condition context keys".
 """
 
 from __future__ import annotations
@@ -29,7 +31,7 @@ TOLD_KEYS = frozenset(
     x-amz-website-redirect-location
     """.split()
 )
-"""In lower case; a request has them wherever AWS says so."""
+"""Lowercase keys that requests provide in the same situations as at AWS."""
 
 ABSENT_KEYS = frozenset(
     f"aws:{name}"
@@ -47,11 +49,13 @@ ABSENT_KEYS = frozenset(
     destinationregion isreplicationpauserequest
     """.split()
 )
-"""No request here has them: networks, organisations, roles and access points are AWS's."""
+"""Keys that are always absent, because they refer to AWS networks, organizations, roles or access
+points.
+"""
 
 _EXISTING_TAG = "s3:existingobjecttag/"
 TAG_KEYS = (_EXISTING_TAG, "s3:requestobjecttag/", "aws:principaltag/")
-"""The beginnings of condition keys that end with the key of a tag."""
+"""The prefixes of condition keys that end with a tag key."""
 
 IAM_KEYS = frozenset(
     f"iam:{name}"
@@ -60,8 +64,9 @@ IAM_KEYS = frozenset(
     policyarn
     """.split()
 )
-"""Keys that policies of users may ask for as well: the policy that is attached, and the service
-that a role is for. No request here has the others.
+"""Additional keys that user policies may use.
+
+Requests provide only the ARN of the attached policy and the service that a role is passed to.
 """
 
 
@@ -73,9 +78,10 @@ _ACTIONS_ON_VERSIONS = OBJECT_ACTIONS - ACTIONS_WITHOUT_VERSION
 
 
 def may_be_told(name: str, actions: frozenset[str]) -> bool:
-    """Whether a request for one of these actions can have a value of a key. Only listings have a
-    prefix, delimiter and limit; and the tags of an object count only for actions on that version,
-    not where another one takes its place or none does.
+    """Returns whether a request for any of these actions can provide a condition key.
+
+    Only listings have a prefix, delimiter and limit. An object's existing tags apply only to
+    actions on that version, and not to overwrites or deletes.
     """
     lowered = name.lower()
     if lowered in _LISTING_KEYS:
@@ -86,6 +92,6 @@ def may_be_told(name: str, actions: frozenset[str]) -> bool:
 
 
 def is_condition_key(name: str) -> bool:
-    """Whether it is known which value a request has for this key, or that it has none."""
+    """Returns whether a condition key is supported, even if it is always absent."""
     lowered = name.lower()
     return lowered in TOLD_KEYS or lowered in ABSENT_KEYS or lowered.startswith(TAG_KEYS)

@@ -1,27 +1,27 @@
-"""Authorisation: one answer for every request, from policy, ownership and ACLs.
+"""Authorizes every request in a single decision, based on policies, ownership and ACLs.
 
-::
+The first rule that applies decides:
 
-    it is about the policy itself ─────────────────────────────> the bucket's owner alone
-    the policy denies ─────────────────────────────────────────> refused, the owner included
-    a public access block restricts a bucket with a public policy
-        to its owner and S3 itself, and another user asks ─────> refused
-    the object's owner isn't the bucket's:
-        its owner asks, or its ACL grants it ──────────────────> allowed
-        otherwise ─────────────────────────────────────────────> refused
-    the bucket's owner asks ───────────────────────────────────> allowed
-    the policy allows ─────────────────────────────────────────> allowed
-    an ACL grants it ──────────────────────────────────────────> allowed
-    otherwise ─────────────────────────────────────────────────> refused
+1. Only the bucket owner may read or change the bucket policy.
+2. If the policy denies the request, it is refused, even for the owner.
+3. If the policy is public and the public access block restricts public buckets, only the owner and
+  S3 services may continue.
+4. If the bucket owner does not own the object, only the object's owner and its ACL grantees are
+  allowed.
+5. The request is allowed if it comes from the bucket owner, the policy allows it, or an ACL grants
+  it.
+6. Otherwise, the request is refused.
 
-With ``BucketOwnerEnforced``, all objects are the bucket owner's, and ACLs grant nothing. The owner
-of a bucket can always mend its policy, and no other user can, even where it allows everything. The
-root user of Rucket is an ordinary owner who may use the admin API as well.
+With ``BucketOwnerEnforced``, the bucket owner owns all objects and ACLs grant nothing. The bucket
+owner can always fix the policy. No other user can, even if the policy allows everything. Rucket's
+root user is an ordinary owner who may also use the admin API.
 
-A user below an account may do what the account may and a policy of their own allows. In their
-account's buckets, it is enough that the bucket allows it to them by name, or to everybody. Source:
-S3 User Guide, "How Amazon S3 authorizes a request", "Controlling ownership of objects", "Blocking
-public access"; IAM User Guide, "Policy evaluation logic".
+An IAM user needs both the account's permission and an Allow in the user's own policies. In the
+account's own buckets, it is sufficient that the bucket grants access to that user by name or to
+everyone.
+
+Source: S3 User Guide, "How Amazon S3 authorizes a request", "Controlling ownership of objects" and
+"Blocking public access", and IAM User Guide, "Policy evaluation logic".
 """
 
 from __future__ import annotations
@@ -67,11 +67,11 @@ OBJECT_WRITER = "ObjectWriter"
 _EXISTING_TAG = "s3:existingobjecttag/"
 _POLICY_ACTIONS = frozenset({"s3:PutBucketPolicy", "s3:GetBucketPolicy", "s3:DeleteBucketPolicy"})
 _SOMEBODY = Requester("", "", "")
-"""A signed requester who is in no other group."""
+"""An authenticated requester who belongs to no other group."""
 
 
 class Reason(enum.Enum):
-    """The reason of a decision."""
+    """The reason for an authorization decision."""
 
     POLICY_DENIES = "a statement of the bucket policy denies it"
     BUCKET_OWNER = "the bucket is the requester's"
@@ -101,7 +101,7 @@ class Decision(NamedTuple):
     """Whether a request is allowed, and why.
 
     Attributes:
-        statement: of the bucket's policy, or of the user's, if one decided.
+        statement: The deciding statement of the bucket policy or a user policy, if any.
     """
 
     is_allowed: bool
@@ -114,8 +114,8 @@ class Access(msgspec.Struct, frozen=True):
     """A request for access.
 
     Attributes:
-        action: as policies name it.
-        key: of the object; None for actions on the bucket.
+        action: The action name, as used in policies.
+        key: The object key, or None for bucket actions.
     """
 
     requester: Requester
@@ -125,10 +125,10 @@ class Access(msgspec.Struct, frozen=True):
 
 
 class NothingKnown:
-    """Of a request without anything that conditions could ask for."""
+    """A request context that provides no condition keys."""
 
     def values(self, key: str) -> Sequence[str] | None:
-        """None."""
+        """Always returns None."""
         del key
         return None
 
@@ -137,7 +137,7 @@ NOTHING_KNOWN = NothingKnown()
 
 
 class _KnownObject:
-    """The condition values of a request, with the tags of its object."""
+    """A request context that also provides the tags of the object."""
 
     def __init__(self, known: Known, tags: dict[str, str]) -> None:
         self._known = known
@@ -151,7 +151,7 @@ class _KnownObject:
 
 
 def object_ownership(bucket: BucketInfo) -> str:
-    """The owner of objects written to a bucket; `OBJECT_WRITER` where it has no setting."""
+    """Returns a bucket's Object Ownership setting, which defaults to `OBJECT_WRITER`."""
     controls = find_configuration(bucket, OWNERSHIP, OwnershipControls)
     return OBJECT_WRITER if controls is None else controls.rule[0].object_ownership
 
@@ -163,11 +163,12 @@ def decide(
     *,
     is_for_account: bool = False,
 ) -> Decision:
-    """Whether a request for access to a bucket is allowed.
+    """Decides whether a request to a bucket is allowed.
 
     Args:
-        metadata: of the version that it is about, where there is one.
-        is_for_account: whether the account's users may at all, if their own policies allow it.
+        metadata: The version that the request refers to, if any.
+        is_for_account: Evaluate only the account's permission, ignoring the IAM user's own
+            policies.
     """
     requester, action = access.requester, access.action
     if requester.identity is not None and not is_for_account:
@@ -219,7 +220,7 @@ def decide(
 def _decide_for_user(
     access: Access, identity: Identity, bucket: BucketInfo, metadata: ObjectMetadata | None
 ) -> Decision:
-    """The same for a user below an account."""
+    """Decides a request from an IAM user."""
     known = access.known if metadata is None else _KnownObject(access.known, metadata.tags)
     resource = bucket.name if access.key is None else f"{bucket.name}/{access.key}"
     own = decide_by_policies(identity.policies, access.action, BUCKET_ARN_PREFIX + resource, known)
@@ -227,7 +228,7 @@ def _decide_for_user(
         return Decision(False, Reason.USER_POLICY_DENIES, own)  # noqa: FBT003
     document, by_name = bucket.configurations.get(POLICY), None
     if document is not None:
-        # NotPrincipal has to name them as well: it isn't enough that it names their account.
+        # NotPrincipal must list the user too. Listing only the user's account is not enough.
         alone = frozenset({access.requester.arn})
         by_name = read_policy(document).evaluate(alone, access.action, resource, known)
         if by_name is not None and by_name.effect is Effect.DENY:
@@ -254,7 +255,7 @@ def _decide_by_acl(
     metadata: ObjectMetadata | None,
     block: PublicAccessBlock | None,
 ) -> Decision | None:
-    """The decision of an ACL that grants access; None if none does."""
+    """Returns the decision if an ACL grants access, otherwise None."""
     if object_ownership(bucket) == OWNER_ENFORCED:
         return None
     if metadata is not None and access.action in OBJECT_PERMISSIONS:
@@ -271,11 +272,11 @@ def _decide_by_acl(
 
 
 def authorize(access: Access, bucket: BucketInfo, metadata: ObjectMetadata | None = None) -> None:
-    """Returns if access to a bucket is allowed. The usual case, an owner without a policy, costs
-    next to nothing.
+    """Checks that a request is allowed, with a fast path for the owner of a bucket without a
+    policy.
 
     Raises:
-        AccessDenied: they may not.
+        AccessDenied: The request is not allowed.
     """
     requester = access.requester
     if (
@@ -291,7 +292,7 @@ def authorize(access: Access, bucket: BucketInfo, metadata: ObjectMetadata | Non
 
 
 def may(access: Access, action: str, bucket: BucketInfo) -> bool:
-    """Whether the same request could do something with the bucket as well."""
+    """Returns whether the same requester may also perform `action` on the bucket."""
     return decide(msgspec.structs.replace(access, action=action, key=None), bucket).is_allowed
 
 
@@ -301,13 +302,13 @@ def authorize_account(
     resource: str = f"{BUCKET_ARN_PREFIX}*",
     known: Known = NOTHING_KNOWN,
 ) -> None:
-    """Returns if `requester` may do an `action` that is about no bucket that exists.
+    """Checks that `requester` may perform an action that does not refer to an existing bucket.
 
-    These are ``s3:ListAllMyBuckets``, those that make a bucket, and ``iam:PassRole``: to have
-    something done in the account's name.
+    Such actions are ``s3:ListAllMyBuckets``, the actions that create a bucket, and
+    ``iam:PassRole``, which lets Rucket act on behalf of the account.
 
     Raises:
-        AccessDenied: they may not.
+        AccessDenied: The action is not allowed.
     """
     if requester.is_anonymous:
         raise AccessDenied

@@ -1,8 +1,10 @@
-"""Policies of users below an account.
+"""Identity-based policies of IAM users.
 
-They name no principal. Statements about services other than this one have no effect. Resources are
-whole ARNs. Source: IAM User Guide, "Identity-based policies and resource-based policies", "IAM JSON
-policy elements reference".
+These policies have no principal, and their resources are full ARNs. Statements about other AWS
+services have no effect.
+
+Source: IAM User Guide, "Identity-based policies and resource-based policies" and "IAM JSON policy
+elements reference".
 """
 
 from __future__ import annotations
@@ -43,7 +45,7 @@ IAM_ACTIONS: Final = frozenset(
     ListRoles ListUserPolicies ListUsers PassRole PutUserPolicy UpdateAccessKey UpdateUser
     """.split()
 )
-"""Actions of the IAM API (`rucket.wire.iam.api`), and the one that replication needs."""
+"""The actions of the IAM API (`rucket.wire.iam.api`), plus `PassRole`, which replication needs."""
 
 _ACTIONS: Final = ACTIONS | {LIST_BUCKETS} | IAM_ACTIONS
 _ELEMENTS: Final = frozenset("Sid Effect Action NotAction Resource NotResource Condition".split())
@@ -58,11 +60,11 @@ _OWN_KEYS: Final = ("aws:", "iam:", "s3:")
 def decide_by_policies(
     documents: Iterable[bytes], action: str, resource: str, known: Known
 ) -> Statement | None:
-    """The statement of a user's policies that decides; None where they say nothing.
+    """Returns the deciding statement of a user's policies, or None if no statement matches.
 
     Args:
-        action: as ``s3:GetObject``.
-        resource: its ARN.
+        action: An action name such as ``s3:GetObject``.
+        resource: The ARN of the resource.
     """
     allowing = None
     for document in documents:
@@ -75,10 +77,10 @@ def decide_by_policies(
 
 @lru_cache(maxsize=_REMEMBERED_POLICIES_MAX)
 def read_identity_policy(document: bytes) -> BucketPolicy:
-    """The policy in a document, as far as it is about this server.
+    """Parses an identity policy, keeping only the statements that apply to Rucket.
 
     Raises:
-        MalformedPolicy: it is none; the message says why.
+        MalformedPolicy: The document is invalid. The message gives the reason.
     """
     items, has_variables = read_statements(document)
     statements = [
@@ -121,7 +123,7 @@ def _statement(number: int, item: dict[str, Any], *, has_variables: bool) -> Sta
 
 @lru_cache(maxsize=_REMEMBERED_ACTIONS_MAX)
 def _actions(text: str) -> frozenset[str]:
-    """The actions that a policy names, of those that this server has."""
+    """Expands an action pattern into the matching actions that Rucket supports."""
     if _ACTION.fullmatch(text) is None:
         raise MalformedPolicy(f"Actions begin with a service, as s3:GetObject does: {text}")
     pattern = Pattern(text, has_variables=False, ignores_case=True)

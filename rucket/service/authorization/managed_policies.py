@@ -1,5 +1,6 @@
-"""Policies that every account has, by ARN, as far as they are about this server. Source: AWS
-Managed Policy Reference.
+"""The managed policies that are available to every account, by ARN.
+
+Only the parts that apply to Rucket are included. Source: AWS Managed Policy Reference.
 """
 
 from __future__ import annotations

@@ -1,9 +1,11 @@
-"""The conditions of policy statements: operators on facts of a request.
+"""Evaluates the conditions of policy statements against the context of a request.
 
-A condition key that the request doesn't have makes a condition false, one that negates true, and
-one ``…IfExists`` true. Several values of a condition are alternatives; several keys and several
-operators all have to hold. Source: IAM User Guide, "IAM JSON policy elements: Condition operators"
-and "Multivalued context keys".
+If the request lacks a condition key, the condition is false, unless the operator is negated or ends
+in ``IfExists``. Multiple values for a key are alternatives. Multiple keys and operators must all
+match.
+
+Source: IAM User Guide, "IAM JSON policy elements: Condition operators" and "Multivalued context
+keys".
 """
 
 from __future__ import annotations
@@ -30,11 +32,12 @@ _YEAR_OR_MONTH = re.compile(r"[0-9]{4}(-[0-9]{2})?")
 
 
 class Known(Protocol):
-    """The facts of a request: the values of condition keys."""
+    """The request context, which provides the values of condition keys."""
 
     def values(self, key: str) -> Values | None:
-        """The values of a key; None where the request has none. The name of a key has no case, but
-        the key of a tag behind its ``/`` has.
+        """Returns the values of a key, or None if the request lacks the key.
+
+        Key names are case-insensitive, but a tag key after the ``/`` is case-sensitive.
         """
         ...
 
@@ -48,7 +51,7 @@ def _number(text: str) -> Decimal:
 
 @lru_cache(maxsize=_REMEMBERED_VALUES_MAX)
 def _moment(text: str) -> int:
-    """Milliseconds since the Unix epoch, of a date as W3C has them, or of seconds since then."""
+    """Parses a W3C date or a Unix time in seconds into milliseconds since the epoch."""
     text = text.strip()
     if _SECONDS.fullmatch(text):
         return int(text) * 1000
@@ -78,7 +81,7 @@ def _is_true(text: str) -> bool:
 
 
 class _Comparison(NamedTuple):
-    """How values are compared that aren't texts; the readers raise ValueError."""
+    """A comparison of non-string values. The parsers raise ValueError for invalid input."""
 
     read_value: Callable[[str], Any]
     read_wanted: Callable[[str], Any]
@@ -113,22 +116,23 @@ TEXT_OPERATORS = frozenset(
     {"stringequals", "stringequalsignorecase", "stringlike", "arnlike", "arnequals"}
 )
 ROOT_NAME = "root:username"
-"""The value of ``${aws:username}`` for the root of an account, who has no such name in conditions.
-No condition can ask for it.
+"""An internal key that supplies ``${aws:username}`` for a root user.
+
+A root user has no ``aws:username`` condition key, and conditions cannot refer to this key.
 """
 
 _NULL = "null"
 _IF_EXISTS = "ifexists"
 _ARN_PART_COUNT = 6
-_ARN_COLON = re.compile(r":(?![^{}]*\})")  # no colon in a variable
+_ARN_COLON = re.compile(r":(?![^{}]*\})")  # Skips colons inside variables.
 
 
 class KnownBesides:
-    """The facts of a request, and a further value that only its operation knows.
+    """Extends a request context with a value that only the operation knows.
 
     Args:
-        key: in lower case.
-        value: None for none.
+        key: The lowercase condition key.
+        value: The value, or None if the key is absent.
     """
 
     def __init__(self, known: Known, key: str, value: str | None) -> None:
@@ -142,12 +146,12 @@ class KnownBesides:
 
 
 class Condition(NamedTuple):
-    """One key of one operator.
+    """A single condition, consisting of an operator and a key.
 
     Attributes:
-        quantifier: for keys with several values; else empty.
-        operator: in lower case, the one that isn't negated.
-        tests: for each value of the policy, whether a value of the request is it.
+        quantifier: The set operator for multivalued keys, or an empty string.
+        operator: The lowercase operator name, without negation.
+        tests: A predicate for each policy value, which tests a request value against it.
     """
 
     quantifier: str
@@ -159,7 +163,7 @@ class Condition(NamedTuple):
     tests: tuple[Callable[[str, Known], bool], ...]
 
     def holds(self, known: Known) -> bool:
-        """Whether the request is as the condition wants it."""
+        """Returns whether the request satisfies the condition."""
         values = known.values(self.key)
         if self.operator == _NULL:
             return any(_is_true(wanted) == (values is None) for wanted in self.wanted)
@@ -183,10 +187,10 @@ class Condition(NamedTuple):
 def parse_condition(
     name: str, key: str, wanted: Sequence[str], *, has_variables: bool
 ) -> Condition:
-    """One key of the ``Condition`` of a statement.
+    """Parses a single key of a statement's ``Condition`` element.
 
     Raises:
-        ValueError: there is no such operator, or a value isn't one for it; says which.
+        ValueError: The operator is unknown or a value is invalid. The message specifies which.
     """
     quantifier, colon, kind = name.lower().rpartition(":")
     if colon and quantifier not in (FOR_ALL_VALUES, FOR_ANY_VALUE):
@@ -230,7 +234,7 @@ def _test(kind: str, wanted: str, *, has_variables: bool) -> Callable[[str, Know
 
 def _text_test(kind: str, wanted: str, *, has_variables: bool) -> Callable[[str, Known], bool]:
     if kind in ("arnlike", "arnequals"):
-        # Wildcards don't reach over the colons that part an ARN.
+        # Wildcards do not match across the colons that separate the parts of an ARN.
         patterns = [
             Pattern(part, has_variables=has_variables)
             for part in _ARN_COLON.split(wanted, _ARN_PART_COUNT - 1)
@@ -254,7 +258,7 @@ def _text_test(kind: str, wanted: str, *, has_variables: bool) -> Callable[[str,
 
 
 def lookup(known: Known) -> Callable[[str], str | None]:
-    """The value of a variable: that of a key that has just one."""
+    """Returns a function that resolves policy variables. Only single-valued keys have a value."""
 
     def find(name: str) -> str | None:
         values = known.values(name)

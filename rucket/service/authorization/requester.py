@@ -1,4 +1,4 @@
-"""The requester, once the signature has been verified."""
+"""The authenticated identity behind a request."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ _REMEMBERED_REQUESTERS_MAX = 1024
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """A user below an account, who may do what their policies allow.
+    """An IAM user, whose permissions come from policies.
 
     Attributes:
-        user_id: that no other user ever has.
-        path: begins and ends with a slash.
-        policies: JSON documents.
+        user_id: A unique ID that is never reused.
+        path: The IAM path, which starts and ends with a slash.
+        policies: The user's JSON policy documents.
     """
 
     user_id: str
@@ -25,16 +25,17 @@ class Identity:
 
 @dataclass(frozen=True, slots=True)
 class Requester:
-    """The requester.
+    """The user or service that makes a request.
 
     Attributes:
-        canonical_id: the account's, by which ownership is recorded.
-        name: the user's name; empty for anonymous requests.
-        display_name: shown with the canonical id in S3 documents.
-        is_root: whether the admin API listens.
-        account_id: 12 digits.
-        service: the name in policies of the part of S3 that makes the request; empty for people.
-        identity: of a user below the account; None for its root, who may do everything there.
+        canonical_id: The account's canonical ID, by which ownership is recorded.
+        name: The user name. Empty for anonymous requests.
+        display_name: The name shown with the canonical ID in S3 documents.
+        is_root: Whether the requester may use the admin API.
+        account_id: The 12-digit account ID.
+        service: The service principal of an internal S3 service. Empty for users.
+        identity: The IAM user, or None for the account's root user, who has all permissions in the
+            account.
     """
 
     canonical_id: str
@@ -54,14 +55,14 @@ class Requester:
 
     @property
     def caller_arn(self) -> str:
-        """The ARN in answers of GetCallerIdentity."""
+        """The ARN that GetCallerIdentity returns."""
         if self.identity is None:
             return f"arn:aws:iam::{self.account_id}:root"
         return self.arn
 
     @property
     def user_id(self) -> str:
-        """An id that no other user ever has, not even one who had the same name before."""
+        """A unique ID that is not shared even with an earlier user of the same name."""
         return self.account_id if self.identity is None else self.identity.user_id
 
     @property
@@ -73,7 +74,7 @@ class Requester:
 
     @property
     def principal_names(self) -> frozenset[str]:
-        """All that a policy may call them."""
+        """All names by which a policy may refer to the requester."""
         return _principal_names(self)
 
 
@@ -89,19 +90,19 @@ def _principal_names(requester: Requester) -> frozenset[str]:
 
 
 def principal_name(kind: str, name: str) -> str:
-    """A name of another kind than ``AWS``, so that it is no account's."""
+    """Qualifies a non-``AWS`` principal with its kind, so that it cannot match an account."""
     return f"{kind} {name}"
 
 
 ANONYMOUS = Requester(
-    canonical_id="65a011a29cdf8ec533ec3d1ccaae921c",  # the id S3 gives to anonymous uploads
+    canonical_id="65a011a29cdf8ec533ec3d1ccaae921c",  # The ID that S3 uses for anonymous uploads.
     name="",
     display_name="",
     is_anonymous=True,
 )
 
 LOG_DELIVERY_SERVICE = Requester(
-    canonical_id="3272ee65a908a7677109fedda345db8d9554ba26398b2ca10581de88777e2b61",  # S3's own
+    canonical_id="3272ee65a908a7677109fedda345db8d9554ba26398b2ca10581de88777e2b61",  # Same as S3.
     name="",
     display_name="s3-log-service",
     service="logging.s3.amazonaws.com",

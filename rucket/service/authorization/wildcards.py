@@ -1,12 +1,14 @@
-"""Texts with ``*``, ``?`` and variables, as policies have them.
+"""Matches policy patterns that contain ``*``, ``?`` and variables.
 
-``*`` stands for any text and ``?`` for one character. ``${aws:username}`` stands for that fact of
-the request, ``${aws:username, 'nobody'}`` for it or a default, and ``${*}``, ``${?}``, ``${$}`` for
-the characters themselves. The value of a variable is compared as it is, wildcards in it included.
+``*`` matches any string and ``?`` matches a single character. ``${aws:username}`` expands to that
+value of the request, and ``${aws:username, 'nobody'}`` adds a default. ``${*}``, ``${?}`` and
+``${$}`` are the literal characters. A variable's value is matched literally, even if it contains
+wildcards.
 
-After each ``*`` the first place that fits is the right one, so nothing is ever tried again: the
-steps are at most as many as the pattern has characters, times those of the text. Source: IAM User
-Guide, "IAM policy elements: Variables and tags".
+After each ``*``, the first match is always the correct choice, so the matcher never backtracks. The
+cost is at most the pattern length times the string length.
+
+Source: IAM User Guide, "IAM policy elements: Variables and tags".
 """
 
 from __future__ import annotations
@@ -33,23 +35,23 @@ class _Variable(NamedTuple):
 
 
 _Piece = str | _Variable | None
-"""A text, a variable, or None for a ``?``."""
+"""A literal string, a variable, or None for a ``?``."""
 
 
 class _Run(NamedTuple):
-    """The texts between two ``*``, each with its distance from the beginning."""
+    """The part of a pattern between two ``*``, as literals with their offsets."""
 
     texts: tuple[tuple[int, str], ...]
-    size: int  # in characters
+    size: int  # In characters.
 
     def is_at(self, text: str, position: int) -> bool:
-        """Whether the text goes on with it there."""
+        """Returns whether this run matches `text` at `position`."""
         return position + self.size <= len(text) and all(
             text.startswith(piece, position + offset) for offset, piece in self.texts
         )
 
     def find(self, text: str, position: int) -> int:
-        """The first place from there on where the text has it; -1 for none."""
+        """Returns the first offset at or after `position` where this run matches, or -1."""
         if len(self.texts) > 1:
             found = _compile(self).search(text, position)
             return -1 if found is None else found.start()
@@ -64,7 +66,7 @@ class _Run(NamedTuple):
 
 @lru_cache(maxsize=_REMEMBERED_RUNS_MAX)
 def _compile(run: _Run) -> re.Pattern[str]:
-    """Finds a run with ``?`` among its texts."""
+    """Compiles a regular expression for a run that has ``?`` between its literals."""
     expression, position = "", 0
     for offset, piece in run.texts:
         expression += "." * (offset - position) + re.escape(piece)
@@ -73,12 +75,13 @@ def _compile(run: _Run) -> re.Pattern[str]:
 
 
 class Pattern:
-    """A pattern, read once.
+    """A compiled pattern.
 
     Args:
-        has_variables: whether ``${`` begins a variable; policies of the version of 2008 have none.
-        has_wildcards: whether ``*`` and ``?`` are some.
-        ignores_case: whether letters are compared without their case.
+        has_variables: Whether ``${`` starts a variable. Policies of version 2008-10-17 have no
+            variables.
+        has_wildcards: Whether ``*`` and ``?`` are wildcards.
+        ignores_case: Whether matching is case-insensitive.
     """
 
     __slots__ = ("_beginning", "_ignores_case", "_is_beginning", "_pieces", "_runs")
@@ -117,7 +120,7 @@ class Pattern:
             self._beginning = self._beginning.lower()
         is_fixed = not any(isinstance(piece, _Variable) for run in self._pieces for piece in run)
         self._runs = [self._run(pieces, None) for pieces in self._pieces] if is_fixed else None
-        # As in bucket/*, and most policies have no others.
+        # A fast path for prefix patterns such as bucket/*, which are the most common.
         self._is_beginning = len(self._pieces) == 2 and self._pieces == [  # noqa: PLR2004 - what is before and behind one star
             [self._beginning] if self._beginning else [],
             [],
@@ -128,7 +131,9 @@ class Pattern:
             self._pieces[-1].append(text)
 
     def can_begin_with(self, text: str) -> bool:
-        """Whether it fits a text that begins so; one with variables may always."""
+        """Returns whether the pattern can match a resource in bucket `text`. Variables may match
+        anything.
+        """
         first = self._pieces[0]
         known = "".join(piece for piece in first if isinstance(piece, str))
         if None in first or any(isinstance(piece, _Variable) for piece in first):
@@ -138,13 +143,14 @@ class Pattern:
         return known.startswith(f"{text}/") or text.startswith(known)
 
     def fits(self, text: str, find: Lookup | None = None) -> bool:
-        """Whether the whole of `text` fits the pattern; `find` knows the variables. Where one of
-        them isn't known, nothing fits.
+        """Returns whether all of `text` matches the pattern, using `find` to resolve variables.
+
+        If a variable cannot be resolved, nothing matches.
         """
         if self._ignores_case:
             text = text.lower()
         if not text.startswith(self._beginning):
-            return False  # which decides most questions
+            return False  # This check rejects most candidates.
         if self._is_beginning:
             return True
         runs = self._runs
@@ -171,7 +177,7 @@ class Pattern:
         return end >= position and last.is_at(text, end)
 
     def _run(self, pieces: list[_Piece], find: Lookup | None) -> _Run | None:
-        """The run with the values of its variables; None where one isn't known."""
+        """Builds a run with its variables resolved. Returns None if a variable has no value."""
         texts: list[tuple[int, str]] = []
         position, text = 0, ""
         for piece in pieces:

@@ -1,4 +1,4 @@
-"""The replication of a bucket, as an operator sees it and starts it again."""
+"""Admin operations that report and retry the replication of a bucket."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ FAILURES_SHOWN_MAX = 1000
 
 @dataclass(frozen=True, slots=True)
 class FailureView:
-    """A version that a target has refused."""
+    """A version that a target has rejected."""
 
     key: str
     version_id: str
@@ -42,12 +42,12 @@ class FailureView:
 
 @dataclass(frozen=True, slots=True)
 class TargetView:
-    """How the replication of a bucket to a target goes.
+    """The replication status of a bucket for a single target.
 
     Attributes:
-        target: empty for this server.
-        done_until_ms: versions written before then are there, or have been refused.
-        is_comparing: whether versions that were there before are being compared.
+        target: The target name. Empty for the local server.
+        done_until_ms: Versions written before this time have been replicated or rejected.
+        is_comparing: Whether existing versions are being compared with the target.
     """
 
     target: str
@@ -57,10 +57,10 @@ class TargetView:
 
 
 def see_replication(gateway: Gateway, name: str) -> list[TargetView]:
-    """How it goes to each target of a bucket's rules.
+    """Returns the replication status for each target in a bucket's rules.
 
     Raises:
-        NoSuchBucket: there is none.
+        NoSuchBucket: The bucket does not exist.
     """
     with gateway.index.snapshot() as snapshot:
         bucket = existing_bucket(snapshot, name)
@@ -92,11 +92,10 @@ def _see_target(snapshot: Snapshot, bucket_id: int, target: str) -> TargetView:
 
 
 async def try_again(gateway: Gateway, name: str, *, compares_all: bool) -> list[str]:
-    """Has refused versions offered to their targets again, or all versions compared with those
-    there. Returns the targets.
+    """Schedules a retry of rejected versions, or a comparison of all versions. Returns the targets.
 
     Raises:
-        NoSuchBucket: there is none.
+        NoSuchBucket: The bucket does not exist.
     """
     with gateway.index.snapshot() as snapshot:
         bucket = existing_bucket(snapshot, name)

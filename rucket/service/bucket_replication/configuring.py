@@ -1,4 +1,6 @@
-"""Giving a bucket rules: the time from which they hold, and the search for earlier objects."""
+"""Stores replication rules with their start times, and schedules existing objects for
+replication.
+"""
 
 from __future__ import annotations
 
@@ -25,10 +27,10 @@ PAST_RULES_MAX = 1000
 
 
 async def put_rules(gateway: Gateway, bucket: BucketInfo, wanted: ReplicationConfiguration) -> None:
-    """Has a bucket be replicated as `wanted`, which has been checked. Durable when this returns.
+    """Durably sets a bucket's replication configuration, which the caller has validated.
 
     Raises:
-        NoSuchBucket: it is gone by now.
+        NoSuchBucket: The bucket has been deleted.
     """
     targets = {rule.destination.place.target for rule in wanted.rule if _is_on(rule)}
     with gateway.index.snapshot() as snapshot:
@@ -43,7 +45,8 @@ async def put_rules(gateway: Gateway, bucket: BucketInfo, wanted: ReplicationCon
         if span.since_hlc == now.hlc and _is_on(span.rule) and span.rule.takes_existing
     }
     with gateway.index.snapshot() as snapshot:
-        # A stream that was there may have ended meanwhile: its end is followed by a look for rules.
+        # An existing stream may have ended in the meantime. A stream that ends checks for rules
+        # again.
         positions = {name: stream_position(snapshot, stream_name(name)) for name in targets}
     for name in sorted(targets):
         notes: tuple[StreamNote, ...] = ()
@@ -64,8 +67,9 @@ def _spans(
     now_hlc: int,
     positions: Mapping[str, StreamPosition | None],
 ) -> tuple[RuleSpan, ...]:
-    """The rules of today, and earlier forms of them that still hold for versions of that time that
-    may not have been sent yet. A removed rule, or one with another target now, no longer holds.
+    """Returns the current rules, plus earlier forms that still apply to unsent older versions.
+
+    A rule no longer applies once it is removed or its destination changes.
     """
     known = {} if before is None else {_name(s.rule): s for s in before.span if s.until_hlc is None}
     current: list[RuleSpan] = []
@@ -96,10 +100,10 @@ def _is_on(rule: ReplicationRule) -> bool:
 
 
 def _name(rule: ReplicationRule) -> tuple[str | None, str]:
-    """The identity of a rule that is edited."""
+    """Returns the identity of a rule across edits."""
     return rule.id, rule.destination.bucket
 
 
 def _scope(rule: ReplicationRule) -> tuple[object, ...]:
-    """The scope of a rule."""
+    """Returns the properties that determine which objects a rule selects."""
     return rule.required_prefix, rule.required_tags, rule.takes_existing

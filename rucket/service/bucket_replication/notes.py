@@ -1,13 +1,12 @@
-"""The notes of replication in the index, so that any node of the cluster can go on with it: for
-each target a stream (`rucket.state.rules.stream_rules`) with its position, and these notes.
+"""Bucket replication state, stored in the index so that any cluster node can resume replication.
 
-::
+Each target has a stream (`rucket.state.rules.stream_rules`) with a position and these notes::
 
-    'f' bucket_id, ordered(key), hlc, version_id, bucket there    Failure   an unsent version
-    'l' bucket_id, 8 random bytes                                 Look      versions to compare
-    'a' bucket_id, ordered(key), hlc since when                   Look      a key that is sent aside
+    'f' bucket_id, ordered(key), hlc, version_id, destination     Failure   a rejected version
+    'l' bucket_id, 8 random bytes                                 Look      a pending comparison
+    'a' bucket_id, ordered(key), hlc of the change                Look      a deferred key
 
-Most objects leave no trace: a version behind the position without a note is at its target.
+Most objects need no note. A version before the position that has no note has been replicated.
 """
 
 from __future__ import annotations
@@ -37,15 +36,15 @@ Hlc = Annotated[int, msgspec.Meta(ge=0)]
 
 
 def stream_name(target: str) -> str:
-    """The stream of a target; that of this server has no name behind the slash."""
+    """Returns the stream name of a target. The local server has an empty target name."""
     return STREAM_PREFIX + target
 
 
 class Failure(Record, frozen=True):
-    """Why a version isn't at its target, and since when that is known.
+    """The reason why a version was not replicated, and the time of the failure.
 
     Attributes:
-        changed: see `SourceVersion`; of a version that is there.
+        changed: The in-place changes that failed for an existing replica. See `SourceVersion`.
     """
 
     reason: str
@@ -54,17 +53,18 @@ class Failure(Record, frozen=True):
 
 
 class Look(Record, frozen=True):
-    """Versions of a bucket that are to be compared with those at the target.
+    """A pending comparison of a bucket's versions with the target.
 
     Attributes:
-        after: the last key that is done; empty at the beginning. Of one that is sent aside, it.
-        until_hlc: the stamp up to which versions may be missing; later ones come by the log.
-        is_of_failures: whether only keys with failures are meant.
-        refreshes: whether changes in place may be missing, too.
-        since_hlc: since when versions may be missing, where that isn't `until_hlc`.
-        changed: the fields that have changed in place of the version with the stamp `until_hlc`.
-        sent_until_hlc: versions up to this one have been there: those that are missing were
-            removed.
+        after: The last key compared, which is initially empty. For a deferred key, the key itself.
+        until_hlc: Versions up to this timestamp may be missing. The log follower sends later
+            versions.
+        is_of_failures: Whether to compare only the keys that have failures.
+        refreshes: Whether in-place changes may also be missing.
+        since_hlc: The time since which versions may be missing, if different from `until_hlc`.
+        changed: The fields changed in place on the version with timestamp `until_hlc`.
+        sent_until_hlc: Versions up to this timestamp were already replicated, so any that are
+            missing were deleted at the target.
     """
 
     bucket: str
@@ -83,7 +83,7 @@ LOOK = Codec(Look)
 
 @dataclass(frozen=True, slots=True)
 class FailureName:
-    """Of which version, and at which bucket of the target."""
+    """Identifies a failure by version and destination bucket."""
 
     bucket_id: int
     key: str
@@ -91,7 +91,7 @@ class FailureName:
     place_bucket: str
 
     def encode(self) -> bytes:
-        """The key of its note."""
+        """Encodes the key of the failure note."""
         return b"".join(
             (
                 key_prefix(self.bucket_id, self.key),
@@ -103,22 +103,22 @@ class FailureName:
 
 
 def key_prefix(bucket_id: int, key: str) -> bytes:
-    """How the notes of all failures of an object begin."""
+    """The key prefix of an object's failure notes."""
     return failures_prefix(bucket_id) + ordered(key)
 
 
 def failures_prefix(bucket_id: int | None = None) -> bytes:
-    """How the notes of all failures of a bucket, or of any, begin."""
+    """The key prefix of the failure notes of a bucket, or of all buckets."""
     return _FAILURE if bucket_id is None else _FAILURE + _NUMBER.pack(bucket_id)
 
 
 def looks_prefix(bucket_id: int | None = None) -> bytes:
-    """How the notes of all looks at a bucket, or at any, begin."""
+    """The key prefix of the comparison notes of a bucket, or of all buckets."""
     return _LOOK if bucket_id is None else _LOOK + _NUMBER.pack(bucket_id)
 
 
 def decode_failure_name(note_key: bytes) -> FailureName:
-    """The subject of a note."""
+    """Decodes the key of a failure note."""
     (bucket_id,) = _NUMBER.unpack_from(note_key, len(_FAILURE))
     key, end = unordered(note_key, _BUCKET_END)
     (hlc,) = _NUMBER.unpack_from(note_key, end)
@@ -130,7 +130,7 @@ def decode_failure_name(note_key: bytes) -> FailureName:
 def failures_of(
     snapshot: Snapshot, target: str, prefix: bytes, after: bytes, limit: int
 ) -> list[tuple[FailureName, Failure]]:
-    """The failures whose notes begin with `prefix` and come after `after`."""
+    """Returns the failures whose note keys start with `prefix` and follow `after`."""
     notes = stream_notes(snapshot, stream_name(target), after, limit, prefix)
     return [(decode_failure_name(key), FAILURE.decode(value)) for key, value in notes]
 
@@ -138,7 +138,7 @@ def failures_of(
 def looks_of(
     snapshot: Snapshot, target: str, bucket_id: int | None = None
 ) -> list[tuple[bytes, int, Look]]:
-    """The pending looks: keys of notes, buckets, and the looks."""
+    """Returns the pending comparisons as (note key, bucket ID, comparison)."""
     prefix = looks_prefix(bucket_id)
     notes = stream_notes(snapshot, stream_name(target), b"", LOOKS_MAX, prefix)
     return [
@@ -147,13 +147,15 @@ def looks_of(
 
 
 def aside_prefix(bucket_id: int | None = None, key: str | None = None) -> bytes:
-    """How the notes of keys that are sent aside begin: of any, of a bucket's, or of one."""
+    """The key prefix of the deferred-key notes of all buckets, a bucket, or a single key."""
     bucket = b"" if bucket_id is None else _NUMBER.pack(bucket_id)
     return _ASIDE + bucket + (b"" if key is None else ordered(key))
 
 
 def send_aside(bucket_id: int, look: Look) -> StreamNote:
-    """Has a key be sent aside: `after`, with its versions up to `until_hlc`."""
+    """Builds the note that defers the key `look.after`, with its versions up to
+    `look.until_hlc`.
+    """
     note_key = aside_prefix(bucket_id, look.after) + _NUMBER.pack(look.since_hlc)
     return StreamNote(note_key, LOOK.encode(look))
 
@@ -161,7 +163,7 @@ def send_aside(bucket_id: int, look: Look) -> StreamNote:
 def asides_of(
     snapshot: Snapshot, target: str, prefix: bytes, limit: int
 ) -> list[tuple[bytes, int, Look]]:
-    """As `looks_of`, for keys that are sent aside."""
+    """Like `looks_of`, but returns the deferred keys."""
     notes = stream_notes(snapshot, stream_name(target), b"", limit, prefix)
     return [
         (key, _NUMBER.unpack_from(key, len(_ASIDE))[0], LOOK.decode(value)) for key, value in notes
@@ -169,5 +171,5 @@ def asides_of(
 
 
 def new_look(bucket_id: int, look: Look, token: bytes) -> StreamNote:
-    """Asks for a look; `token` keeps it apart from others."""
+    """Builds the note that requests a comparison. `token` makes the note key unique."""
     return StreamNote(looks_prefix(bucket_id) + token[: _NUMBER.size], LOOK.encode(look))

@@ -1,8 +1,10 @@
-"""The replication rules for a version, and so the places of its replicas. Pure.
+"""Selects the replication rules that apply to a version, and thereby its destinations. No I/O.
 
-Of several rules that send an object to the same bucket, the one with the greatest priority counts.
-A replica isn't replicated again, so that two buckets can have rules for each other. Source: S3 User
-Guide, "Replication configuration file elements", "What does Amazon S3 replicate?".
+If several rules have the same destination bucket, the rule with the highest priority wins. Replicas
+are not replicated again, so two buckets can replicate to each other.
+
+Source: S3 User Guide, "Replication configuration file elements" and "What does Amazon S3
+replicate?".
 """
 
 from __future__ import annotations
@@ -25,8 +27,8 @@ NOWHERE: Final[Mapping[Place, ReplicationRule]] = {}
 
 
 class BucketRules:
-    """The rules of a bucket that are enabled. The rules for a version are found by the beginnings
-    of its key: of a thousand rules only a few are compared.
+    """The enabled rules of a bucket, indexed by prefix so that a lookup examines only a few
+    rules.
     """
 
     def __init__(self, stored: StoredReplication) -> None:
@@ -39,18 +41,18 @@ class BucketRules:
         self._lengths = sorted({len(prefix) for prefix in self._by_prefix})
 
     def about(self, key: str, metadata: ObjectMetadata) -> Mapping[Place, ReplicationRule]:
-        """The rule for each place that a version is to be replicated to."""
+        """Returns the winning rule for each destination of a version."""
         if is_replica(metadata):
             return NOWHERE
         fitting = [span for span in self._below(key) if _fits(span, metadata)]
-        fitting.sort(key=_rank)  # the last one for a place stays
+        fitting.sort(key=_rank)  # The last rule for a destination wins.
         found = {span.rule.destination.place: span.rule for span in fitting}
         if metadata.is_delete_marker:
             return {place: rule for place, rule in found.items() if rule.takes_delete_markers}
         return found
 
     def about_changes(self, key: str, metadata: ObjectMetadata) -> Mapping[Place, ReplicationRule]:
-        """The rule for each place where a version is changed as it is here."""
+        """Returns the rule for each destination that receives a version's in-place changes."""
         if not is_replica(metadata):
             return self.about(key, metadata)
         fitting = [
@@ -70,7 +72,7 @@ class BucketRules:
 
 
 def rules_of(bucket: BucketInfo) -> BucketRules | None:
-    """The rules of a bucket; None if it has none."""
+    """Returns the replication rules of a bucket, or None if it has none."""
     stored = bucket.configurations.get(REPLICATION)
     return None if stored is None else _read(stored)
 
@@ -81,19 +83,21 @@ def _read(stored: bytes) -> BucketRules:
 
 
 def is_replica(metadata: ObjectMetadata) -> bool:
-    """Whether replication, or a lifecycle rule, has made a version: it stays where it is."""
+    """Returns whether replication or a lifecycle rule created a version, which is not
+    replicated.
+    """
     if metadata.is_delete_marker:
         return is_unreplicated_id(metadata.version_id)
     return metadata.replication_status.state == REPLICA
 
 
 def _rank(span: RuleSpan) -> tuple[bool, int]:
-    """Rules of today come before their earlier forms."""
+    """Ranks current rules above their earlier forms, and then by priority."""
     return span.until_hlc is None, span.rule.priority or 0
 
 
 def _fits(span: RuleSpan, metadata: ObjectMetadata) -> bool:
-    """Whether a rule holds for a version of a key that begins as it says."""
+    """Returns whether a rule applies to a version whose key already matches the rule's prefix."""
     rule = span.rule
     is_in_time = metadata.hlc > span.since_hlc or rule.takes_existing
     if not is_in_time or (span.until_hlc is not None and metadata.hlc > span.until_hlc):

@@ -1,7 +1,7 @@
 """The replication status of a version, as S3 defines it.
 
-It isn't written into the version: a version that the stream has passed is at the target, unless a
-note says otherwise.
+The status is computed and not stored. A version that the stream has passed is at the target, unless
+a note records an exception.
 """
 
 from __future__ import annotations
@@ -38,15 +38,16 @@ if TYPE_CHECKING:
 _NOTES_MAX: Final = 1000
 PENDING, COMPLETED, FAILED = "PENDING", "COMPLETED", "FAILED"
 WORST_FIRST: Final = (REPLICA.upper(), FAILED, PENDING, COMPLETED)
-"""Of several places, the one that is worst off counts; a replica is one, wherever else it goes."""
+"""With several destinations, the worst status wins. A replica always reports REPLICA."""
 
 
 def replication_status(
     snapshot: Snapshot, bucket: BucketInfo, key: str, metadata: ObjectMetadata, region: str
 ) -> str | None:
-    """``PENDING``, ``COMPLETED``, ``FAILED`` or ``REPLICA``; None for a version that no rule is
-    about, or that was written in another region, which alone knows. Of several places, the worst
-    status counts.
+    """Returns ``PENDING``, ``COMPLETED``, ``FAILED`` or ``REPLICA`` for a version.
+
+    With several destinations, the worst status wins. The result is None if no rule applies, or if
+    the version was written in another region, because only that region knows the status.
     """
     if metadata.replication_status.state == REPLICA:
         return REPLICA.upper()
@@ -62,14 +63,17 @@ def replication_status(
 def awaits_replication(
     snapshot: Snapshot, bucket: BucketInfo, key: str, metadata: ObjectMetadata, region: str
 ) -> bool:
-    """Whether a version, or delete marker, is still to go somewhere: until then no lifecycle rule
-    may remove it, or move it to another class.
+    """Returns whether a version or delete marker still has to be replicated.
+
+    Lifecycle rules must not remove or transition such a version.
     """
     return replication_status(snapshot, bucket, key, metadata, region) in (PENDING, FAILED)
 
 
 def replicated_from_here(snapshot: Snapshot) -> dict[str, int]:
-    """By target, the stamp up to which it has all versions written in this region."""
+    """Returns, per target, the timestamp up to which all of this region's versions are
+    replicated.
+    """
     found = {}
     for stream, position in stream_positions(snapshot).items():
         if not stream.startswith(STREAM_PREFIX):
@@ -88,8 +92,9 @@ def replicated_from_here(snapshot: Snapshot) -> dict[str, int]:
 def awaits_replication_elsewhere(
     bucket: BucketInfo, key: str, metadata: ObjectMetadata, replicated: Mapping[str, int] | None
 ) -> bool:
-    """Whether a version written in another region still awaits replication from there: `replicated`
-    is that region's report (`Greeting`), None if it has none.
+    """Returns whether another region still has to replicate a version that was written there.
+
+    `replicated` is that region's progress report (`Greeting`), or None if there is no report.
     """
     rules = rules_of(bucket)
     if rules is None or replicated is None:

@@ -1,5 +1,6 @@
-"""The users whose buckets may be replicated to another server: objects are sent there under the
-operator's credentials, so not every user may.
+"""Restricts which users may replicate their buckets to another server.
+
+The restriction is needed because objects are sent with the operator's credentials.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ EVERYBODY: Final = "*"
 def may_use_target(
     settings: ServiceSettings, snapshot: Snapshot, target: str, owner_id: str
 ) -> bool:
-    """Whether buckets of this owner may be replicated there: those of the root user always."""
+    """Returns whether an owner's buckets may use a target. The root user is always allowed."""
     names = settings.replication_targets.get(target, frozenset())
     if EVERYBODY in names:
         return True

@@ -1,4 +1,4 @@
-"""The targets of replication: buckets of this server, or of another one."""
+"""The interface of replication targets, which are buckets on this server or another server."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ if TYPE_CHECKING:
 
 
 class TargetAwayError(OperatingError):
-    """A target doesn't answer, or can't now: it is asked again until it does.
+    """A target is unreachable or temporarily unavailable. The request is retried until it succeeds.
 
     Args:
-        needs_mending: whether an operator has to mend keys or a clock first.
+        needs_mending: Whether an operator must first fix the credentials or a clock.
     """
 
     def __init__(self, message: str, *, needs_mending: bool = False) -> None:
@@ -27,14 +27,14 @@ class TargetAwayError(OperatingError):
 
 
 class TargetFailedError(TargetAwayError):
-    """A target reports a failure, which may be caused by the version it was sent."""
+    """A target reported an internal error, which the version that was sent may have caused."""
 
 
 class ReplicaRefusedError(OperatingError):
-    """A target doesn't take something, and asking again won't change that.
+    """A target has permanently rejected a request, so retrying will not help.
 
     Args:
-        code: S3's, if it has said one.
+        code: The S3 error code, if the target returned one.
     """
 
     def __init__(self, message: str, code: str = "") -> None:
@@ -44,12 +44,12 @@ class ReplicaRefusedError(OperatingError):
 
 @dataclass(frozen=True, slots=True)
 class SourceVersion:
-    """A version that is to be replicated.
+    """A version to replicate.
 
     Attributes:
-        rank: how many newer versions of the key have the same bytes.
-        changed: the fields that have changed in place (`IN_PLACE`), and are to change there, too.
-            Empty where any may have: then locks there only become stricter.
+        rank: The number of newer versions of the key that have the same content.
+        changed: The fields changed in place (`IN_PLACE`) that must be applied to the replica. If
+            empty, any field may have changed, and the replica's locks may only become stricter.
     """
 
     bucket: BucketInfo
@@ -61,11 +61,11 @@ class SourceVersion:
 
 @dataclass(frozen=True, slots=True)
 class ReplicaThere:
-    """A version that a target has.
+    """A version at the target.
 
     Attributes:
-        etag: without quotes; empty for a delete marker.
-        version_id: as the target calls it.
+        etag: The unquoted ETag. Empty for a delete marker.
+        version_id: The target's version ID.
     """
 
     etag: str
@@ -74,32 +74,35 @@ class ReplicaThere:
 
 
 class ReplicaTarget(Protocol):
-    """A server that takes replicas. All calls are harmless when repeated, though a version may be
-    there twice then.
+    """A server that accepts replicas. All calls are safe to retry, but may duplicate a version.
 
     Raises:
-        TargetAwayError: it can't now.
-        ReplicaRefusedError: it won't.
+        TargetAwayError: The target is temporarily unavailable.
+        ReplicaRefusedError: The target has rejected the request.
     """
 
     async def put_version(self, source: SourceVersion, place: Place, rule: ReplicationRule) -> None:
-        """Makes a replica the newest version of its key."""
+        """Stores a replica as the newest version of its key."""
         ...
 
     async def put_delete_marker(self, source: SourceVersion, place: Place) -> None:
-        """Hides the object as it is hidden at its source."""
+        """Adds a delete marker that mirrors the source's delete marker."""
         ...
 
     async def change_version(self, source: SourceVersion, place: Place) -> None:
-        """Brings the changes of a version to its replica; does nothing where there is none."""
+        """Applies a version's in-place changes to its replica. Does nothing if there is no
+        replica.
+        """
         ...
 
     async def newest_of(
         self, sources: Sequence[SourceVersion], place: Place
     ) -> SourceVersion | None:
-        """The newest of these versions of a key at the target; None where that isn't known."""
+        """Returns which of these versions is the newest at the target, or None if that is
+        unknown.
+        """
         ...
 
     async def list_versions(self, place: Place, key: str) -> Sequence[ReplicaThere]:
-        """The versions of a key, newest first."""
+        """Returns the target's versions of a key, newest first."""
         ...

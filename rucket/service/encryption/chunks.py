@@ -1,4 +1,4 @@
-"""The chunks of one stream: sealed as a body comes, opened where a span of it is wanted."""
+"""Encrypts a body as a stream of chunks, and decrypts the chunks that cover a byte range."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _IS_LAST: Final = (b"\0", b"\1")
 
 
 class _StreamCipher:
-    """Seals and opens the chunks of one stream, by index."""
+    """Encrypts and decrypts the chunks of a stream by index."""
 
     __slots__ = ("_aad", "_cipher")
 
@@ -52,11 +52,11 @@ class _StreamCipher:
 
 
 class StreamSealer:
-    """Makes a stream of a body that comes in pieces. Good for one body.
+    """Encrypts a single body incrementally.
 
     Args:
-        stream_id: of the part; empty for an object that is put at once. Never used before with
-            this data key.
+        stream_id: The ID of the part, or empty for a single-part object. Must never have been used
+            with this data key.
     """
 
     __slots__ = ("_cipher", "_index", "_is_ended", "_piece_size_bytes", "_rest")
@@ -69,13 +69,14 @@ class StreamSealer:
         self._is_ended = False
 
     def sealed_size_bytes(self, size_bytes: int) -> int:
-        """How long the stream of a body of this size is."""
+        """Returns the encrypted size of a body of `size_bytes`."""
         return stream_size_bytes(size_bytes, self._piece_size_bytes + TAG_SIZE_BYTES)
 
     def seal(self, plain: Buffer, *, is_last: bool) -> memoryview:
-        """The complete chunks of the rest from before and `plain`.
+        """Encrypts the complete chunks in the buffered remainder plus `plain`.
 
-        A chunk that may be the last one is held back until that is known: its tag says so.
+        A chunk that might be the last is held back until that is known, because the tag covers the
+        last-chunk flag.
         """
         assert not self._is_ended, "a second body under this key would use its nonces twice"
         pieces = self._pieces(memoryview(plain), is_last=is_last)
@@ -93,7 +94,7 @@ class StreamSealer:
         return sealed
 
     def _pieces(self, plain: memoryview, *, is_last: bool) -> list[Buffer]:
-        """The plaintext of each chunk that can be sealed now."""
+        """Returns the plaintext of each chunk that can be encrypted now."""
         size_bytes = self._piece_size_bytes
         pieces: list[Buffer] = []
         start = 0
@@ -116,15 +117,15 @@ class StreamSealer:
 
 
 class StreamOpener:
-    """Opens those chunks of a stream that a span of its body lies in.
+    """Decrypts the chunks of a stream that cover a byte range of the body.
 
     Args:
-        stream_id: of the part; empty for an object that was put at once.
-        stream_size_bytes: how long the stream is, and so which chunk is the last.
-        wanted: the span of the body; within it.
+        stream_id: The ID of the part, or empty for a single-part object.
+        stream_size_bytes: The encrypted size, which determines the last chunk.
+        wanted: The plaintext range, which must lie within the body.
 
     Raises:
-        CorruptionError: no stream has that size.
+        CorruptionError: The size is not a valid stream size.
     """
 
     __slots__ = ("_chunk_size_bytes", "_cipher", "_data_key", "_last", "_stream_id", "_wanted")
@@ -145,21 +146,21 @@ class StreamOpener:
 
     @property
     def sealed_span(self) -> tuple[int, int]:
-        """The span of the chunks in the stream; its end may lie behind the stream's."""
+        """The range of the needed chunks in the stream. The end may exceed the stream's size."""
         piece_size = self._chunk_size_bytes - TAG_SIZE_BYTES
         first = self._wanted.offset // piece_size
         stop = max(first + 1, -(-self._wanted.end // piece_size))
         return first * self._chunk_size_bytes, stop * self._chunk_size_bytes
 
     def open(self, offset: int, sealed: Buffer) -> bytes:
-        """The wanted bytes in some chunks.
+        """Decrypts chunks and returns the requested bytes that they contain.
 
         Args:
-            offset: where in the stream the chunks begin.
-            sealed: one or more chunks, whole.
+            offset: The offset of the first chunk in the stream.
+            sealed: One or more complete chunks.
 
         Raises:
-            CorruptionError: one of them isn't what was encrypted in its place.
+            CorruptionError: A chunk fails authentication.
         """
         if self._cipher is None:
             self._cipher = _StreamCipher(self._data_key, self._stream_id)
@@ -175,7 +176,7 @@ class StreamOpener:
         return self._trimmed(first * (chunk_size - TAG_SIZE_BYTES), plain)
 
     def _trimmed(self, offset: int, plain: list[bytes]) -> bytes:
-        """The wanted bytes of these pieces, which begin at `offset` of the body and touch it."""
+        """Trims plaintext pieces that start at body `offset` to the requested range."""
         size_bytes = sum(map(len, plain))
         before = max(0, self._wanted.offset - offset)
         after = max(0, offset + size_bytes - self._wanted.end)

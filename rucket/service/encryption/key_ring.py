@@ -1,7 +1,7 @@
 """Master keys, and the keys derived from them.
 
-The id of a key is derived of the key: operators need no list of names, and another key can't be
-taken for one that was lost.
+A key's ID is derived from the key itself. Operators therefore need no list of key names, and a
+different key cannot be mistaken for a lost key.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _NEW_KEY_SIZE_BYTES: Final = OBJECT_ID_SIZE_BYTES + KEY_SIZE_BYTES
 
 
 def derive(key: bytes, info: bytes, size_bytes: int = KEY_SIZE_BYTES) -> bytes:
-    """HKDF-SHA256 without salt: the key is uniformly random already."""
+    """Derives a key with HKDF-SHA256. No salt is needed, because the input is uniformly random."""
     return HKDF(algorithm=SHA256(), length=size_bytes, salt=None, info=info).derive(key)
 
 
@@ -46,8 +46,8 @@ class DataKey:
     """The data key of an object.
 
     Attributes:
-        object_id: 16 bytes, see `EncryptionRecord`.
-        key: 32 bytes.
+        object_id: A 16-byte ID. See `EncryptionRecord`.
+        key: The 32-byte key.
     """
 
     object_id: bytes
@@ -56,7 +56,7 @@ class DataKey:
 
 
 class KeyOrigin(NamedTuple):
-    """The owner of a master key, and the way to find it again: see `EncryptionRecord`."""
+    """Describes who manages a master key and how to retrieve it. See `EncryptionRecord`."""
 
     method: str = SSE_S3
     kms_key_id: str = ""
@@ -70,13 +70,13 @@ OWN_KEY: Final = KeyOrigin()
 
 
 class MasterKey:
-    """A key that data keys are wrapped under.
+    """A key that wraps data keys.
 
     Args:
-        key: 32 bytes.
+        key: The 32-byte key.
 
     Attributes:
-        key_id: 8 bytes that follow from it and tell nothing of it.
+        key_id: An 8-byte ID that is derived from the key and reveals nothing about it.
     """
 
     __slots__ = ("_key", "key_id")
@@ -88,7 +88,9 @@ class MasterKey:
         self.key_id = derive(key, _KEY_ID_INFO, KEY_ID_SIZE_BYTES)
 
     def wrap(self, data_key: DataKey, random: Random, origin: KeyOrigin = OWN_KEY) -> bytes:
-        """The record that an object keeps of its data key; `origin` tells the owner of this key."""
+        """Wraps a data key and returns the encryption record. `origin` describes this master
+        key.
+        """
         nonce = random.token_bytes(NONCE_SIZE_BYTES)
         context = _context(self.key_id, data_key.object_id, data_key.chunk_size_bytes)
         wrapped = self._cipher(data_key.object_id).encrypt(nonce, data_key.key, context)
@@ -108,10 +110,10 @@ class MasterKey:
         )
 
     def unwrap(self, record: EncryptionRecord) -> DataKey:
-        """The data key that a record of this master key's holds.
+        """Unwraps the data key in a record that this master key produced.
 
         Raises:
-            CorruptionError: the record was changed.
+            CorruptionError: The record has been modified.
         """
         nonce = record.wrapped_key[:NONCE_SIZE_BYTES]
         wrapped = record.wrapped_key[NONCE_SIZE_BYTES:]
@@ -128,7 +130,7 @@ class MasterKey:
 
 
 def new_data_key(random: Random) -> DataKey:
-    """A new data key, with a new object id."""
+    """Generates a data key with a new object ID."""
     drawn = random.token_bytes(_NEW_KEY_SIZE_BYTES)
     return DataKey(drawn[:OBJECT_ID_SIZE_BYTES], CHUNK_SIZE_BYTES, drawn[OBJECT_ID_SIZE_BYTES:])
 
@@ -137,8 +139,8 @@ class KeyRing:
     """The master keys of a node.
 
     Args:
-        active: new data keys are wrapped under this one.
-        previous: these can still be read.
+        active: The key that wraps new data keys.
+        previous: Older keys that are still accepted for unwrapping.
     """
 
     def __init__(self, active: MasterKey, previous: tuple[MasterKey, ...] = ()) -> None:
@@ -147,32 +149,32 @@ class KeyRing:
 
     @property
     def key_ids(self) -> tuple[bytes, ...]:
-        """Of all keys, the active one first."""
+        """The IDs of all keys, starting with the active key."""
         others = sorted(key_id for key_id in self._by_id if key_id != self.active.key_id)
         return (self.active.key_id, *others)
 
     def unwrap(self, encoded: bytes) -> DataKey:
-        """The data key in a record, whichever key of the ring it is wrapped under.
+        """Unwraps the data key in a record, using the matching key of the ring.
 
         Raises:
-            EncryptionKeyError: it is none of the ring.
-            CorruptionError: the record isn't what was written.
-            UnknownFormatError: a newer Rucket wrote it.
+            EncryptionKeyError: The ring does not contain the record's master key.
+            CorruptionError: The record is corrupt.
+            UnknownFormatError: The record was written by a newer version of Rucket.
         """
         record = decode_encryption_record(encoded)
         master_key = self._by_id.get(record.key_id)
         if master_key is None:
             raise EncryptionKeyError(record.key_id.hex())
         if record.has_bucket_key:
-            # The one bit that isn't authenticated and could be another one.
+            # This is the only unauthenticated bit that could have been flipped.
             raise CorruptionError("an encryption record", "no key of the ring is for a bucket")
         return master_key.unwrap(record)
 
     def rewrap(self, encoded: bytes, random: Random) -> bytes:
-        """The same data key under the active key; the same record if it is that already.
+        """Rewraps a data key with the active key. A record that already uses that key is unchanged.
 
         Raises:
-            EncryptionKeyError, CorruptionError, UnknownFormatError: as `unwrap`.
+            EncryptionKeyError, CorruptionError, UnknownFormatError: See `unwrap`.
         """
         if decode_encryption_record(encoded).key_id == self.active.key_id:
             return encoded
@@ -180,6 +182,6 @@ class KeyRing:
 
 
 def _context(key_id: bytes, object_id: bytes, chunk_size_bytes: int) -> bytes:
-    """The data authenticated with a wrapped key: all of the record."""
+    """Returns the associated data of a wrapped key, which authenticates the record's fields."""
     version = bytes([ENCRYPTION_FORMAT_VERSION])
     return version + key_id + object_id + chunk_size_bytes.to_bytes(4, "big")

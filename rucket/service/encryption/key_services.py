@@ -1,6 +1,4 @@
-"""Several key services as one, so that keys can move from one to another with the objects that are
-written anew.
-"""
+"""Combines several KMS backends, so that objects can migrate between them as they are rewritten."""
 
 from __future__ import annotations
 
@@ -16,10 +14,10 @@ if TYPE_CHECKING:
 
 
 class KeyServices(KeyService):
-    """Each key is looked for in one after the other.
+    """Looks up each key in the backends in order.
 
     Args:
-        services: at least one; the first has the default key.
+        services: The backends, which must not be empty. The first backend provides the default key.
     """
 
     def __init__(self, services: Sequence[KeyService]) -> None:

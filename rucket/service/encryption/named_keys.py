@@ -1,4 +1,4 @@
-"""The key service that comes with the server: named keys from its configuration."""
+"""The built-in KMS, which uses named keys from the server configuration."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ _INFO: Final = b"rucket named key v1"
 
 
 class NamedKeys(KeyService):
-    """Seals under keys that it holds itself.
+    """A KMS that wraps keys with locally configured keys.
 
     Args:
-        keys: 32 bytes each, by name; the first is the default.
-        random: for new keys and nonces.
+        keys: The 32-byte keys by name. The first key is the default.
+        random: The source of new keys and nonces.
     """
 
     def __init__(self, keys: Mapping[str, bytes], random: Random) -> None:

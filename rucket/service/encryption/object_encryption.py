@@ -1,4 +1,4 @@
-"""Encryption as requests need it: whether to encrypt, how to seal a body, how to read one."""
+"""Decides whether to encrypt a request's data, and provides its encryptors and decryptors."""
 
 from __future__ import annotations
 
@@ -39,18 +39,18 @@ _DATA_KEYS_MAX: Final = 1024
 
 
 class Wrapping(NamedTuple):
-    """The master key that new objects of a request get their data keys wrapped under."""
+    """The master key that wraps the data keys of a request's new objects."""
 
     key: MasterKey
     origin: KeyOrigin
 
 
 class _Shared:
-    """The state shared by the encryption of all requests.
+    """The key caches that all requests share.
 
     Attributes:
-        data_keys: the last ones, by record.
-        opened: master keys that the key service has opened, by their sealed form.
+        data_keys: Recently used data keys, by encryption record.
+        opened: Master keys that the KMS has decrypted, by their encrypted form.
     """
 
     __slots__ = ("data_keys", "opened")
@@ -61,10 +61,10 @@ class _Shared:
 
 
 class ObjectEncryption:
-    """The encryption of a gateway. One without keys stores bodies as they come.
+    """The encryption settings and keys of a gateway. Without keys, bodies are stored unencrypted.
 
     Args:
-        is_on: whether new objects are encrypted; takes keys.
+        is_on: Whether new objects are encrypted. Requires a key ring.
     """
 
     __slots__ = ("_customer_keys", "_ring", "_shared", "_wrapping", "is_on", "key_service")
@@ -90,15 +90,15 @@ class ObjectEncryption:
         return self._ring
 
     def switched_on(self) -> ObjectEncryption:
-        """The same with the same keys, but encrypting; for a request that asks for it."""
+        """Returns a copy with encryption enabled, for a request that asks for encryption."""
         return self._changed(is_on=True)
 
     def wrapping_under(self, wrapping: Wrapping) -> ObjectEncryption:
-        """The same, but encrypting under another master key than the server's own."""
+        """Returns a copy that encrypts with a master key other than the server's own key."""
         return self._changed(is_on=True, wrapping=wrapping)
 
     def with_customer_keys(self, *keys: MasterKey) -> ObjectEncryption:
-        """The same, and able to read objects encrypted under keys that came with a request."""
+        """Returns a copy that can also decrypt objects with the customer keys of a request."""
         return self._changed(is_on=self.is_on, wrapping=self._wrapping, keys=keys)
 
     def _changed(
@@ -116,11 +116,10 @@ class ObjectEncryption:
         return other
 
     async def load_key(self, record: bytes | None, tasks: Tasks) -> None:
-        """Has the key service open the key that a record needs, off the loop; to be awaited before
-        the record is used.
+        """Asks the KMS to decrypt the key that a record needs. Await this before using the record.
 
         Raises:
-            KMSNotFoundException, CorruptionError, KeyServiceUnavailableError …: as
+            KMSNotFoundException, CorruptionError, KeyServiceUnavailableError …: See
                 `KeyService.open_key`.
         """
         if record is None or record in self._shared.data_keys:
@@ -136,15 +135,13 @@ class ObjectEncryption:
         self.note_opened(found.sealed_key, MasterKey(key))
 
     def note_opened(self, sealed_key: bytes, key: MasterKey) -> None:
-        """Remembers a master key of the key service's, so that it isn't asked again."""
+        """Caches a master key from the KMS, to avoid another KMS request."""
         self._shared.opened[sealed_key] = key
         if len(self._shared.opened) > _DATA_KEYS_MAX:
             self._shared.opened.popitem(last=False)
 
     def new_record(self, random: Random) -> bytes | None:
-        """The encryption record of an object yet to be, with a data key of its own; None where
-        nothing is encrypted.
-        """
+        """Returns an encryption record with a new data key, or None if encryption is disabled."""
         if not self.is_on:
             return None
         record, data_key = self._new_record(random)
@@ -152,8 +149,9 @@ class ObjectEncryption:
         return record
 
     def new_object(self, random: Random) -> tuple[bytes, StreamSealer] | tuple[None, None]:
-        """An encryption record, and the one sealer of the one body it is for; neither where nothing
-        is encrypted.
+        """Returns an encryption record and a single-use encryptor for a new object.
+
+        Both are None if encryption is disabled.
         """
         if not self.is_on:
             return None, None
@@ -163,12 +161,13 @@ class ObjectEncryption:
     def new_part(
         self, record: bytes | None, random: Random
     ) -> tuple[bytes, StreamSealer] | tuple[bytes, None]:
-        """A stream id, and the one sealer of the one body it is for: a part of the object with
-        this encryption record. Neither for an object without.
+        """Returns a stream ID and a single-use encryptor for a part of the object with `record`.
+
+        For an unencrypted object, the ID is empty and the encryptor is None.
 
         Raises:
-            EncryptionKeyError, CorruptionError, UnknownFormatError: as `KeyRing.unwrap`.
-            InvalidRequest: it takes a key of the client's.
+            EncryptionKeyError, CorruptionError, UnknownFormatError: See `KeyRing.unwrap`.
+            InvalidRequest: The object requires a customer key.
         """
         if record is None:
             return b"", None
@@ -176,49 +175,50 @@ class ObjectEncryption:
         return stream_id, StreamSealer(self._data_key(record), stream_id)
 
     def under_active_key(self, record: bytes | None, random: Random) -> bytes | None:
-        """A record as a new row may hold it: while a rotation goes on, rows it has seen stay seen.
+        """Rewraps a record with the active key, so that a new row cannot undo a running rotation.
 
         Raises:
-            EncryptionKeyError, CorruptionError, UnknownFormatError: as `KeyRing.unwrap`.
+            EncryptionKeyError, CorruptionError, UnknownFormatError: See `KeyRing.unwrap`.
         """
         if record is None or decode_encryption_record(record).method != SSE_S3:
             return record
         return self._own_ring(record).rewrap(record, random)
 
     def for_copy(self, record: bytes, random: Random) -> bytes:
-        """The record of a copy that shares the bytes of the object with this record: the same data
-        key, wrapped as the request has its new objects wrapped.
+        """Returns the encryption record for a copy that shares the source's ciphertext.
+
+        The copy has the same data key, wrapped with the master key that the request selects.
 
         Raises:
-            EncryptionKeyError, CorruptionError, UnknownFormatError: as `KeyRing.unwrap`.
-            InvalidRequest: it takes a key of the client's.
+            EncryptionKeyError, CorruptionError, UnknownFormatError: See `KeyRing.unwrap`.
+            InvalidRequest: The source requires a customer key.
         """
         if self._wrapping is None and decode_encryption_record(record).method == SSE_S3:
             return self._own_ring(record).rewrap(record, random)
         return self._wrap(self._data_key(record), random)
 
     def own_data_key(self, record: bytes | None) -> DataKey | None:
-        """The data key of an object that only the server's own master keys open; None for others.
+        """Returns the data key of an SSE-S3 object, or None for any other object.
 
         Raises:
-            EncryptionKeyError, CorruptionError, UnknownFormatError: as `KeyRing.unwrap`.
+            EncryptionKeyError, CorruptionError, UnknownFormatError: See `KeyRing.unwrap`.
         """
         if record is None or decode_encryption_record(record).method != SSE_S3:
             return None
         return self._own_ring(record).unwrap(record)
 
     def under_own_key(self, data_key: DataKey, random: Random) -> bytes | None:
-        """The record of an object with a data key from elsewhere; None where there is no master
-        key to wrap it under.
+        """Wraps an imported data key with the active master key. Returns None if there is no such
+        key.
         """
         return None if self._ring is None else self._ring.active.wrap(data_key, random)
 
     def opener(self, metadata: ObjectMetadata) -> ObjectOpener | None:
-        """The decryption of an object; None for one that isn't encrypted.
+        """Returns the decryptor for an object, or None if the object is not encrypted.
 
         Raises:
-            EncryptionKeyError, CorruptionError, UnknownFormatError: as `KeyRing.unwrap`.
-            InvalidRequest: it takes a key of the client's.
+            EncryptionKeyError, CorruptionError, UnknownFormatError: See `KeyRing.unwrap`.
+            InvalidRequest: The object requires a customer key.
         """
         if metadata.encryption is None:
             return None
@@ -235,8 +235,9 @@ class ObjectEncryption:
         return self._ring.active.wrap(data_key, random)
 
     def _data_key(self, record: bytes) -> DataKey:
-        """The data key of a record; the last ones are remembered, but not those under clients'
-        keys: only requests with such a key may use it.
+        """Returns the data key of a record, using the cache.
+
+        SSE-C data keys are never cached, because only requests with the customer key may use them.
         """
         data_key = self._shared.data_keys.get(record)
         if data_key is not None:
@@ -274,7 +275,7 @@ class ObjectEncryption:
 
 
 class ObjectOpener:
-    """Reads one encrypted object: the `ContentOpener` of `rucket.service.reading`."""
+    """Decrypts a single object. Implements `ContentOpener` from `rucket.service.reading`."""
 
     __slots__ = ("_data_key", "_metadata")
 
@@ -283,10 +284,10 @@ class ObjectOpener:
         self._metadata = metadata
 
     def open_inline(self, inline: bytes, span: ByteSpan) -> bytes:
-        """The bytes in `span` of a body in the row.
+        """Decrypts the range `span` of an inline body.
 
         Raises:
-            CorruptionError: it isn't what was encrypted.
+            CorruptionError: The data fails authentication.
         """
         # Another region stores a small multipart object inline, encrypted as its only part.
         stream_id = streams_of(self._metadata)[0].stream_id
@@ -295,10 +296,11 @@ class ObjectOpener:
         return opener.open(start, inline[start:stop])
 
     def blob_spans(self, content: Content, span: ByteSpan) -> list[BlobSpan]:
-        """The chunks in blobs that the bytes in `span` lie in; of an empty object, all chunks.
+        """Returns the blob ranges of the chunks that cover `span`, or all chunks of an empty
+        object.
 
         Raises:
-            CorruptionError: the blobs aren't long enough, or too long, for the size in the row.
+            CorruptionError: The extent sizes do not match the object's size.
         """
         spans: list[BlobSpan] = []
         start = 0
@@ -327,8 +329,9 @@ class ObjectOpener:
         return spans
 
     def _extents(self, content: Content) -> list[tuple[list[Extent], Stream]]:
-        """The extents that each stream lies in: one, or more where it came in pieces of whole
-        chunks.
+        """Returns the extents of each stream.
+
+        A stream has several extents if it was transferred in pieces, which consist of whole chunks.
         """
         metadata = self._metadata
         chunk_size_bytes = self._data_key.chunk_size_bytes
@@ -353,7 +356,7 @@ class ObjectOpener:
 
 
 class _ShiftedOpener:
-    """Opens a blob that has a later part of a stream."""
+    """Decrypts a blob that starts in the middle of a stream."""
 
     __slots__ = ("_opener", "_shift")
 

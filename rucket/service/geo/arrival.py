@@ -1,7 +1,7 @@
-"""Replication status of a version: whether all other regions have it.
+"""Computes whether a version has been replicated to all other regions.
 
-It isn't written into the version: a version that the stream to another region has passed is there,
-unless a full sync of that region is still going on.
+The status is not stored. A version has reached a region once that region's stream has passed it,
+unless a full sync of the region is still running.
 """
 
 from __future__ import annotations
@@ -29,8 +29,11 @@ def arrival_status(
     key: str,
     metadata: ObjectMetadata,
 ) -> str | None:
-    """``PENDING`` until all other regions have a version as it is now, then ``COMPLETED``;
-    ``REPLICA`` for one that was written in another region; None where no regions replicate.
+    """Returns the multi-region replication status of a version.
+
+    The status is ``PENDING`` until all other regions have the version's current state, and then
+    ``COMPLETED``. A version written in another region has the status ``REPLICA``. The result is
+    None without multi-region replication.
     """
     if not settings.other_regions or not joined_as(snapshot):
         return None

@@ -1,4 +1,4 @@
-"""The home region and consistency of a bucket, as the admin API shows and changes them."""
+"""Admin API operations that show and change a bucket's home region and consistency."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from rucket.service.s3.buckets import existing_bucket, put_configuration
 
 
 class PlacementChange(msgspec.Struct, forbid_unknown_fields=True):
-    """The settings to change (`rucket.model.configurations.BucketPlacement`); None leaves one."""
+    """Changes to `rucket.model.configurations.BucketPlacement`. None leaves a setting unchanged."""
 
     home_region: str | None = None
     consistency: Literal["Local", "Regional", "Global"] | None = None
@@ -23,7 +23,7 @@ class PlacementChange(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class PlacementView(msgspec.Struct, frozen=True):
-    """A bucket among regions, as the admin API shows it."""
+    """The multi-region settings of a bucket, as reported by the admin API."""
 
     bucket: str
     home_region: str
@@ -32,10 +32,10 @@ class PlacementView(msgspec.Struct, frozen=True):
 
 
 def view_placement(gateway: Gateway, name: str) -> PlacementView:
-    """How a bucket is read and written.
+    """Returns a bucket's home region, consistency and read policy.
 
     Raises:
-        NoSuchBucket: there is none.
+        NoSuchBucket: The bucket does not exist.
     """
     bucket = gateway.index.read(lambda snapshot: existing_bucket(snapshot, name))
     placement = placement_of(bucket)
@@ -44,11 +44,11 @@ def view_placement(gateway: Gateway, name: str) -> PlacementView:
 
 
 async def place_bucket(gateway: Gateway, name: str, change: PlacementChange) -> None:
-    """Changes it, in all regions.
+    """Changes a bucket's multi-region settings in all regions.
 
     Raises:
-        NoSuchBucket: there is none.
-        InvalidArgument: there is no such region.
+        NoSuchBucket: The bucket does not exist.
+        InvalidArgument: The home region is unknown.
     """
     regions = gateway.settings.region, *gateway.settings.other_regions
     if change.home_region is not None and change.home_region not in regions:

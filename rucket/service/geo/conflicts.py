@@ -1,5 +1,7 @@
-"""Conflicts: versions that lost against one written in another region at the same time. They are
-listed, restored, and removed after a while.
+"""Lists and restores conflicts, which are versions that lost to a concurrent write in another
+region.
+
+Conflicts expire after a retention period.
 """
 
 from __future__ import annotations
@@ -31,9 +33,10 @@ class ConflictView(msgspec.Struct, frozen=True):
     """A version that lost a conflict.
 
     Attributes:
-        id: names it to `restore_conflict`.
-        region, written_ms: where and when it was written.
-        is_hidden: whether it has to be restored to be read; else it is one of the key's versions.
+        id: The ID to pass to `restore_conflict`.
+        region, written_ms: Where and when the version was written.
+        is_hidden: Whether the version must be restored before it can be read. Otherwise, it is a
+            regular version of the key.
     """
 
     bucket: str
@@ -47,24 +50,24 @@ class ConflictView(msgspec.Struct, frozen=True):
 
 
 class RenamedBucket(msgspec.Struct, frozen=True):
-    """A bucket that was renamed: two owners had made one of that name, and this was the later."""
+    """A bucket that was renamed because another owner had created the same name earlier."""
 
     name: str
     renamed_to: str
 
 
 class RenamedUser(msgspec.Struct, frozen=True):
-    """A user who was renamed: two regions had each made a user of that name before they joined."""
+    """A user who was renamed because two regions had created the same name before they joined."""
 
     name: str
     renamed_to: str
 
 
 class Conflicts(msgspec.Struct, frozen=True):
-    """All conflicts of the regions.
+    """A page of the conflicts between regions.
 
     Attributes:
-        next_after: the start of the next page; empty on the last one.
+        next_after: The marker for the next page. Empty on the last page.
     """
 
     versions: tuple[ConflictView, ...]
@@ -74,7 +77,7 @@ class Conflicts(msgspec.Struct, frozen=True):
 
 
 def list_conflicts(gateway: Gateway, bucket: str, after: str) -> Conflicts:
-    """Some of them, in a bucket or in all."""
+    """Returns a page of conflicts for a bucket, or for all buckets."""
     try:
         position = bytes.fromhex(after)
     except ValueError as error:
@@ -106,10 +109,10 @@ def list_conflicts(gateway: Gateway, bucket: str, after: str) -> Conflicts:
 
 
 async def restore_conflict(gateway: Gateway, bucket_name: str, key: str, conflict_id: str) -> None:
-    """Makes a version that has lost the current one again, as a new version.
+    """Restores a losing version by copying it to a new current version.
 
     Raises:
-        NoSuchBucket, NoSuchVersion: there is none of this id, or no more.
+        NoSuchBucket, NoSuchVersion: The bucket or the conflict does not exist.
     """
     try:
         packed = bytes.fromhex(conflict_id)

@@ -1,14 +1,12 @@
-"""The commits of a gateway process that must consult other regions first.
+"""Handles the commits of a gateway process that must consult other regions first.
 
-::
+- In the home region, a conditional write to a Global bucket goes to `HomeDecisions`.
+- In any other region, the write is sent to the home region, and the result is pulled back.
+- A delete of a missing object first fetches the object if a client could know about it.
 
-    conditional write to a Global bucket   in the home region ──> `HomeDecisions`
-                                           elsewhere ──> sent to the home region, then pulled back
-    delete of an object that is missing    fetched first if a client can know of it
-
-The region that receives a request authorizes it, verifies and encrypts its body, and builds the
-command. Only the command and the data travel, so a copy can use a source, and a completion can use
-parts, that the home region does not have.
+The region that receives a request authorizes it, verifies and encrypts the body, and builds the
+command. Only the command and the data are sent. A copy can therefore use a source, and a completion
+can use parts, that the home region does not have.
 """
 
 from __future__ import annotations
@@ -72,10 +70,10 @@ _STILL_REPLICATING: Final = Rejected(
 
 
 class RegionCoordinator(Commits):
-    """The `Commits` port of a gateway process in a region that replicates with others.
+    """The `Commits` port of a gateway process in a multi-region deployment.
 
     Args:
-        gateway: its commits spread the changes of ``Global`` buckets to a majority.
+        gateway: A gateway whose commits replicate changes to ``Global`` buckets to a majority.
     """
 
     def __init__(self, gateway: Gateway, outgoing: OutgoingChanges, peers: Sequence[Peer]) -> None:
@@ -150,7 +148,9 @@ class RegionCoordinator(Commits):
     async def _prepare(
         self, home: Peer, bucket: BucketInfo, command: KeyCommand
     ) -> ConditionalWrite:
-        """Build the message for a command, and transfer data that does not fit into it."""
+        """Build the message for a command, and separately transfer data that is too large for
+        it.
+        """
         if not isinstance(command, PutObject | CompleteMultipartUpload):
             return ConditionalWrite(bucket.owner_id, encode_command(command))
         content, outgoing = command.content, self._outgoing
@@ -171,7 +171,9 @@ class RegionCoordinator(Commits):
     async def _adopt(
         self, home: Peer, bucket: BucketInfo, command: KeyCommand, outcome: Committed
     ) -> None:
-        """Pull a committed write, and release the data that this region had staged for it."""
+        """Pull a committed write, and release the data that this region had staged for the
+        write.
+        """
         gateway, refs = self._gateway, refs_of(command)
         if isinstance(command, PutObject | CompleteMultipartUpload):
             name = VersionName(outcome.hlc, outcome.version_id)

@@ -1,8 +1,8 @@
-"""Full sync: compares all objects with another region that is new, or was away for longer than the
-log is kept. Users and entities come first, then tombstones, buckets, and their objects: so a
-removed bucket is empty when its removal arrives.
+"""Full sync, which compares all data with a region that is new or has fallen behind the log.
 
-How far a comparison has come is noted with the stream, so that it goes on after a restart.
+Users and entities are sent first, followed by tombstones, buckets and objects. This order ensures
+that a deleted bucket is empty when its deletion arrives. The progress is stored with the stream, so
+a full sync resumes after a restart.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ _ROWS_PER_STEP: Final = 1000
 
 @enum.unique
 class _Stage(enum.IntEnum):
-    """A stage of the comparison. The numbers are on disk."""
+    """A stage of a full sync. The values are stored on disk."""
 
     USERS = 0
     REMOVED_USERS = 1
@@ -82,13 +82,14 @@ class FullSync(Record, frozen=True):
     """The progress of a full sync.
 
     Attributes:
-        bucket: whose versions are being compared.
-        after: the last row, name or object key.
-        knows_removals: whether deletions have been told. Where an earlier release began, they come
-            last.
-        since_hlc: since when the other region lacks changes that the log no longer has; 0 where an
-            earlier release began.
-        told_from_hlc: versions after it are told by the log; likewise.
+        bucket: The bucket whose versions are being compared.
+        after: The last row key, name or object key that was processed.
+        knows_removals: Whether tombstones have been sent. A sync started by an earlier release
+            sends them last.
+        since_hlc: The time since which the other region lacks changes that the log no longer has.
+            This is 0 if an earlier release started the sync.
+        told_from_hlc: The log stream sends versions after this timestamp. This is also 0 if an
+            earlier release started the sync.
     """
 
     stage: _Stage = _Stage.USERS
@@ -100,19 +101,19 @@ class FullSync(Record, frozen=True):
 
     @classmethod
     def of_entities(cls, since_hlc: int) -> FullSync:
-        """A sync of entities only, for a region that has everything else."""
+        """Returns a sync of entities only, for a region that has all other data."""
         return cls(_Stage.ONLY_ENTITIES, since_hlc=since_hlc)
 
     def encode(self) -> bytes:
-        """How it is noted."""
+        """Encodes the progress for a stream note."""
         return msgspec.msgpack.encode(self)
 
     @classmethod
     def decode(cls, encoded: bytes) -> FullSync:
-        """The progress that `encode` made `encoded` of.
+        """Decodes the progress from a stream note.
 
         Raises:
-            CorruptionError: it isn't.
+            CorruptionError: The note is invalid.
         """
         try:
             return msgspec.msgpack.decode(encoded, type=cls)
@@ -120,7 +121,7 @@ class FullSync(Record, frozen=True):
             raise CorruptionError("how far a region has been filled", str(error)) from error
 
     def next(self, index: IndexReader) -> tuple[list[Change], FullSync | None]:
-        """The next changes, and the position behind them; None at the end. Blocks."""
+        """Returns the next changes and the following position, which is None at the end. Blocks."""
         with index.snapshot() as snapshot:
             match self.stage:
                 case _Stage.VERSIONS:
@@ -138,7 +139,7 @@ class FullSync(Record, frozen=True):
         return changes, following
 
     def has_passed(self, bucket: str, key: str, hlc: int) -> bool:
-        """Whether a version needn't be compared (any more)."""
+        """Returns whether a version has already been compared or needs no comparison."""
         if self.told_from_hlc and hlc > self.told_from_hlc:
             return True
         if self.stage is _Stage.VERSIONS:
@@ -146,7 +147,9 @@ class FullSync(Record, frozen=True):
         return self.stage in (_Stage.CONFLICTS, _Stage.ONLY_ENTITIES)
 
     def _then(self, last: bytes | None) -> FullSync | None:
-        """Goes on behind the last row, or with the next stage."""
+        """Returns the position after row `last`, or the start of the next stage if `last` is
+        None.
+        """
         if last is not None:
             return msgspec.structs.replace(self, after=last)
         if self.stage is _Stage.ONLY_ENTITIES:
@@ -233,9 +236,10 @@ class FullSync(Record, frozen=True):
 def _versions_behind(
     snapshot: Snapshot, bucket_id: int, after: str
 ) -> tuple[list[tuple[str, VersionName]], str]:
-    """All versions of some keys behind `after`, and the last of these keys; empty if it is the
-    bucket's. Those of one key come together: until the next look, one of them may become current,
-    or another one take its place.
+    """Returns all versions of the next keys after `after`, and the last of those keys.
+
+    The last key is empty at the end of the bucket. All versions of a key are read together, because
+    versions can move between the tables before the next snapshot.
     """
     prefix = bucket_prefix(bucket_id)
     stop = prefix_end(prefix)

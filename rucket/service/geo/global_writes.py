@@ -1,8 +1,8 @@
-"""Global writes: answered once a majority of the regions has them (consistency ``Global``). Locks
-likewise wait for the bucket's home region, which alone removes versions for good.
+"""Acknowledges writes to ``Global`` buckets only after a majority of the regions has them.
 
-The change is sent as the streams to the regions send it, which will send it again: that does no
-harm.
+Object Lock changes likewise wait for the bucket's home region, which is the only region that
+permanently deletes versions. Changes use the same messages as the replication streams. The streams
+send them again later, which is harmless.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ _NEWS_FOR_HOME: Final = frozenset({Result.TAKEN})
 
 
 class GlobalWrites:
-    """Sends this process's last writes to other regions.
+    """Synchronously sends this process's writes to other regions.
 
     Args:
-        index: knows the consistency of buckets.
-        outgoing: reads the writes; for threads.
+        index: Provides the consistency setting of each bucket.
+        outgoing: Reads the changes. Called in worker threads.
     """
 
     def __init__(
@@ -55,10 +55,11 @@ class GlobalWrites:
         self._settings = settings
 
     async def spread(self, command: Record, hlc: int) -> None:
-        """Returns once enough regions have the change of a command.
+        """Waits until enough regions have the changes of a command.
 
         Raises:
-            CommitUnknownError: it took too long. It has happened here, and others will have it.
+            CommitUnknownError: The wait timed out. The write is committed locally and will be
+                replicated later.
         """
         name = getattr(command, "bucket_name", "")
         if not name:
@@ -92,7 +93,9 @@ class GlobalWrites:
 
 
 def _locks(command: Record) -> bool:
-    """Whether a command changes the lock of a version that other regions may have already."""
+    """Returns whether a command changes the lock of a version that other regions may already
+    have.
+    """
     if not isinstance(command, ChangeObject):
         return False
     return command.changes.retention is not None or command.changes.legal_hold is not None

@@ -88,7 +88,8 @@ class HomeDecisions:
     """Commits conditional writes to the ``Global`` buckets whose home is this region.
 
     Args:
-        gateway: its commits spread changes to a majority, and treat no condition specially.
+        gateway: A gateway whose commits replicate changes to a majority, without special handling
+            of conditions.
     """
 
     def __init__(self, gateway: Gateway, keys: KeySync) -> None:

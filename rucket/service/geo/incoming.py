@@ -1,15 +1,12 @@
-"""Incoming changes of another region, which `rucket.state.rules.version_merging` merges.
+"""Receives changes from another region, which `rucket.state.rules.version_merging` then merges.
 
-::
+A batch is applied in this order: deletions, buckets, users and access keys, entities, and finally
+versions, which are merged concurrently. Deletions come first, because a non-empty bucket survives
+its deletion in another region.
 
-    removals ──> buckets ──> users, access keys ──> versions, many at a time
-                                                        ├── small: with its bytes
-                                                        ├── lacking: WANTED, and it comes in pieces
-                                                        └── ahead of our clock: AHEAD, and it comes
-                                                            again
-
-Removals come first: a bucket that isn't empty lives on, though it was removed elsewhere. Entities
-are merged after users and access keys.
+A small version arrives with its data. If the data is missing, the result is WANTED and the sender
+transfers it in pieces. If a change is ahead of the local clock, the result is AHEAD and the sender
+retries.
 """
 
 from __future__ import annotations
@@ -78,7 +75,7 @@ if TYPE_CHECKING:
     from rucket.service.gateway import Gateway
 
 HEARD_PREFIX: Final = OF_OTHER_LOGS
-"""The beginning of the names under which the progress of other regions is noted."""
+"""The prefix of the stream names that record the progress of other regions."""
 
 _ATTEMPTS_MAX: Final = 20
 _ENTITIES_PER_COMMAND: Final = 32
@@ -91,17 +88,17 @@ _NEEDS_KEY: Final = (
 
 
 class IncomingChanges:
-    """Takes in batches, for a region that has joined the others."""
+    """Applies incoming batches in a region that has joined multi-region replication."""
 
     def __init__(self, gateway: Gateway) -> None:
         self._gateway = gateway
 
     async def hear(self, batch: Batch) -> Answer:
-        """Applies the changes, but for those ahead of this region's clock; durable on return.
+        """Durably applies all changes of a batch, except those that are ahead of the local clock.
 
         Raises:
-            RegionRefusesError: it can't be taken in; the message says what to do.
-            OperatingError: there is no room, or the like.
+            RegionRefusesError: The batch cannot be accepted. The message explains the remedy.
+            OperatingError: A local failure occurred, such as a full disk.
         """
         if batch.told is not None:
             name = HEARD_PREFIX + batch.region
@@ -116,7 +113,8 @@ class IncomingChanges:
         is_user_late = False
         for place, change in enumerate(batch.changes):
             if isinstance(change, SentUser | SentAccessKey):
-                # A key that is merged before its user is dropped for good, so it has to wait too.
+                # A key that is merged before its user is permanently dropped, so the key must wait
+                # too.
                 needs_user = isinstance(change, SentAccessKey) and bool(change.secret)
                 waits = is_user_late and needs_user
                 results[place] = Result.AHEAD if waits else await self._take_user(change)
@@ -130,7 +128,7 @@ class IncomingChanges:
     async def _take_all(
         self, batch: Batch, kind: type[SentVersion | SentRemoval], results: list[Result]
     ) -> None:
-        """Takes the changes of a kind, but for those that are late already."""
+        """Applies the changes of a given type concurrently, skipping those already postponed."""
         taking = {
             place: self._gateway.tasks.spawn(self._take(batch, change), "change of a region")
             for place, change in enumerate(batch.changes)
@@ -149,7 +147,7 @@ class IncomingChanges:
         return new_commit_id(self._gateway)
 
     async def _commit(self, command: Record) -> Committed | None:
-        """The outcome; None where the change is ahead of the clock, or its bucket isn't ready."""
+        """Commits with retries. Returns None if the change is ahead or its bucket is not ready."""
         for _ in range(_ATTEMPTS_MAX):
             outcome = await self._gateway.commits.commit(command)
             if isinstance(outcome, Committed):
@@ -159,7 +157,7 @@ class IncomingChanges:
         return None
 
     async def _take_buckets(self, batch: Batch, results: list[Result]) -> set[int]:
-        """Returns the places of buckets that can't be taken yet; they wait for removals in them."""
+        """Merges the buckets and returns the indexes of those that must be retried later."""
         needed = {change.bucket for change in batch.changes if isinstance(change, SentVersion)}
         waiting = {
             change.bucket_name
@@ -186,7 +184,7 @@ class IncomingChanges:
         command: Record
         if isinstance(change, SentUser):
             what = change.name, change.user, change.changed_hlc, change.removed
-            # Facts that this cluster version does not know are sent again once it has risen.
+            # Facts that this cluster version does not support are resent after the upgrade.
             version = self._gateway.index.read(cluster_version)
             facts = tuple(fact for fact in change.facts if is_storable(fact, version))
             command = MergeUser(self._new_id(), *what, facts)
@@ -209,10 +207,10 @@ class IncomingChanges:
         return Result.AHEAD if await self._commit(command) is None else Result.TAKEN
 
     async def _take_entities(self, batch: Batch, results: list[Result]) -> None:
-        """Merges the entities of a batch that differ from the stored ones.
+        """Merges the entities of a batch that differ from the stored entities.
 
         Raises:
-            RegionRefusesError: this cluster version cannot store an entity.
+            RegionRefusesError: This cluster version cannot store an entity.
         """
         sent = [
             (at, each.entity)
@@ -327,7 +325,7 @@ class IncomingChanges:
         return None if sent.data is None else await self._kept(sent, sent.data)
 
     async def _kept(self, sent: SentVersion, data: bytes) -> tuple[ObjectMetadata, Content]:
-        """Stores the bytes as this region stores its own."""
+        """Stores received data according to this region's own storage and encryption settings."""
         gateway = self._gateway
         metadata = self.with_own_key(sent)
         if metadata.encryption is None and gateway.encryption.is_on:
@@ -341,10 +339,10 @@ class IncomingChanges:
         return metadata, Content(extents=(Extent(blob_id, len(data)),))
 
     def with_own_key(self, sent: SentVersion) -> ObjectMetadata:
-        """The version with its data key under a master key of this region.
+        """Returns a version's metadata with the data key wrapped by a local master key.
 
         Raises:
-            RegionRefusesError: it has none.
+            RegionRefusesError: This region has no master key.
         """
         metadata, key = sent.metadata, sent.data_key
         if metadata.encryption is None or key is None:
@@ -357,7 +355,9 @@ class IncomingChanges:
         return msgspec.structs.replace(metadata, encryption=record)
 
     async def _uploaded(self, sent: SentVersion) -> tuple[ObjectMetadata, Content] | None:
-        """The content that came in pieces; None where some are missing."""
+        """Returns the content that was transferred in pieces, or None if the transfer is
+        missing.
+        """
         name = upload_name(sent.metadata)
         extents: list[Extent] = []
         streams: list[Stream] = []
@@ -372,7 +372,7 @@ class IncomingChanges:
                 extents += CONTENT.decode(row[1]).extents
                 streams.append(Stream(part.stream_id, part.size_bytes))
         metadata = self.with_own_key(sent)
-        if upload.template.encryption is not None:  # encrypted as it came
+        if upload.template.encryption is not None:  # The pieces were encrypted on arrival.
             metadata = msgspec.structs.replace(
                 metadata, encryption=upload.template.encryption, streams=tuple(streams)
             )
@@ -380,7 +380,7 @@ class IncomingChanges:
 
 
 def upload_name(metadata: ObjectMetadata) -> str:
-    """The name of the upload of a version that comes in pieces."""
+    """Returns the name of the upload in which a version's pieces are assembled."""
     return f"{metadata.hlc:016x}{metadata.version_id.hex()}"
 
 

@@ -1,5 +1,7 @@
-"""Joining a region to the others. A new region joins by itself; one that has data waits for its
-operator, who is shown the conflicts.
+"""Joins a region to multi-region replication.
+
+An empty region joins automatically. A region with existing data waits for an operator, who can
+review the data first.
 """
 
 from __future__ import annotations
@@ -23,12 +25,12 @@ if TYPE_CHECKING:
 
 
 class Joining(msgspec.Struct, frozen=True):
-    """The buckets and users that a region brings.
+    """The existing buckets and users that a joining region contributes.
 
     Attributes:
-        buckets: that it had before it knew of the others: each is shared from then on with those
-            of the same name and owner elsewhere.
-        is_planned: whether nothing was changed.
+        buckets: The buckets created before joining. Each is merged with any bucket of the same name
+            and owner in other regions.
+        is_planned: Whether this was a dry run.
     """
 
     region: str
@@ -38,7 +40,7 @@ class Joining(msgspec.Struct, frozen=True):
 
 
 async def join_if_new(gateway: Gateway) -> bool:
-    """Joins if the region has no data from a time on its own. Returns whether it has joined."""
+    """Joins if the region has no existing data. Returns whether the region is now joined."""
     with gateway.index.snapshot() as snapshot:
         if joined_as(snapshot):
             return True
@@ -50,10 +52,10 @@ async def join_if_new(gateway: Gateway) -> bool:
 
 
 async def join(gateway: Gateway, *, is_planned: bool) -> Joining:
-    """Joins with all data of the region.
+    """Joins the region with all of its existing data.
 
     Raises:
-        InvalidRequest: it knows of no others, or has joined already.
+        InvalidRequest: No other regions are configured, or the region has already joined.
     """
     if not gateway.settings.other_regions:
         raise InvalidRequest("This server knows of no other regions; set [geo].")
@@ -72,7 +74,7 @@ async def _join(gateway: Gateway) -> None:
 
 
 def _from_before(snapshot: Snapshot) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """The buckets and users that were made without other regions."""
+    """Returns the buckets and users that were created without multi-region replication."""
     buckets = tuple(
         name
         for name in _names(snapshot, Table.BUCKETS)

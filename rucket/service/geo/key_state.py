@@ -1,4 +1,4 @@
-"""The replicated state of individual keys: the rows that decide what a request for a key finds."""
+"""The replicated state of individual keys, meaning the rows that determine a request's result."""
 
 from __future__ import annotations
 

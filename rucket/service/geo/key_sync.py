@@ -6,7 +6,8 @@
     pull   the other region's state of the keys ──> merged by this region
 
 Both use the messages and merge rules of replication, so they only apply changes earlier than the
-stream would. A pull carries small bodies itself and waits for the stream to deliver large ones.
+stream would. A pull includes small bodies and waits for the stream to deliver large bodies.
+
 A stream carries only its own region's writes, and that region may be down. A pull therefore asks
 the peer to relay a large version from a third region.
 """
@@ -59,7 +60,7 @@ _RELAY_AFTER_S: Final = 1.0
 _RELAYS_MAX: Final = 8
 _CHANGES_PER_MESSAGE: Final = 500
 _KEYS_PER_ROUND: Final = OBJECTS_PER_REQUEST_MAX // 2
-"""A pull adds at most one reference for each reference that it is given."""
+"""A pull adds at most one extra reference per requested reference."""
 
 
 class StillReplicatingError(RegionUnreachableError):
@@ -304,7 +305,7 @@ class KeySync:
     def _changes(self, bucket_name: str, refs: Sequence[ObjectRef], select: Select) -> list[Change]:
         """Return the bucket and the selected rows of the objects.
 
-        A deleted bucket is left to the stream, which sends it after the deletion of its objects.
+        A deleted bucket is left to the stream, which sends the bucket after its object deletions.
         """
         with self._gateway.index.snapshot() as snapshot:
             bucket = find_bucket(snapshot, bucket_name)

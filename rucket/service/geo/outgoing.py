@@ -1,7 +1,8 @@
-"""Outgoing changes, as messages for another region (`rucket.model.region_messages`).
+"""Converts local changes into messages for another region (`rucket.model.region_messages`).
 
-Rows are looked up together, in a snapshot that is given back before any blob is read. Small bodies
-go along; of a large one, only the row does, and the other region asks for its bytes.
+All rows are read from a single snapshot, which is released before any blob is read. Small bodies
+are included in the message. For a large body, only the row is sent, and the other region requests
+the data.
 """
 
 from __future__ import annotations
@@ -64,19 +65,21 @@ _logger = logging.getLogger(__name__)
 
 
 class LargeVersion(NamedTuple):
-    """A version that is sent in pieces: a batch of it alone, and where its bytes are."""
+    """A version to send in pieces, consisting of a single-version batch and the version's
+    content.
+    """
 
     batch: Batch
     content: Content
 
 
 class Told(NamedTuple):
-    """Some changes as messages.
+    """A batch of messages built from a list of changes.
 
     Attributes:
-        contents: for each change of the batch, the place of its version's bytes, if it has any.
-        sources: the change that each was made of, by its place.
-        change_count: how many changes these messages cover.
+        contents: The content of each message's version, or None if the message has no data.
+        sources: The index of the change from which each message was built.
+        change_count: The number of changes that these messages cover.
     """
 
     batch: Batch
@@ -85,12 +88,12 @@ class Told(NamedTuple):
     change_count: int
 
     def is_small(self, place: int) -> bool:
-        """Whether the bytes of a version fit into a batch."""
+        """Returns whether a version's data is small enough to include in a batch."""
         content = self.contents[place]
         return content is None or size_of(content) <= SMALL_SIZE_BYTES_MAX
 
     def alone(self, place: int) -> LargeVersion:
-        """A version of the batch by itself."""
+        """Extracts a version into a batch of its own."""
         sent, content = self.batch.changes[place], self.contents[place]
         assert isinstance(sent, SentVersion), "nothing else has bytes"
         assert content is not None, "markers have none either"
@@ -100,14 +103,14 @@ class Told(NamedTuple):
 
 
 class OutgoingChanges:
-    """Makes messages of the changes of a region.
+    """Builds replication messages from the changes of a region.
 
     Args:
-        index: for this use alone: all calls block, in any thread, one at a time.
-        sealing_key: that secrets are sealed under.
+        index: A dedicated reader. All calls block and may run in any thread, but not concurrently.
+        sealing_key: The key that encrypts the stored secret access keys.
 
     Attributes:
-        missed_count: how many versions could not be read, and so not be sent.
+        missed_count: The number of versions that were skipped because they were unreadable.
     """
 
     def __init__(
@@ -126,14 +129,14 @@ class OutgoingChanges:
         self.missed_count = 0
 
     def miss(self, error: OperatingError) -> None:
-        """Notes that a version can't be read, so that others needn't wait for it."""
+        """Records that a version is unreadable, so that it does not block later changes."""
         self.missed_count += 1
         _logger.error(
             "a version can't be replicated to other regions: %s; run rucket verify", error
         )
 
     def tell(self, changes: Sequence[Change], *, with_data: bool) -> Told:
-        """The messages of the first of these changes; versions that are gone have none."""
+        """Builds messages for as many changes as fit in a batch. Deleted versions are skipped."""
         found = _Found(self._region, self._sealing_key)
         count = 0
         with self._index.snapshot() as snapshot:
@@ -166,13 +169,13 @@ class OutgoingChanges:
                 return sent
             return msgspec.structs.replace(sent, data=self.read(content))
         except FileNotFoundError:
-            return None  # it was replaced or removed since, which is told when its turn comes
+            return None  # The version was replaced or deleted, and that change will be sent later.
         except (CorruptionError, DeviceError, EncryptionKeyError) as error:
             self.miss(error)
             return None
 
     def with_key(self, sent: SentVersion) -> SentVersion:
-        """The same with its data key, where only this region could read it otherwise."""
+        """Attaches the data key to a version that only this region's master keys could decrypt."""
         key = self._encryption.own_data_key(sent.metadata.encryption)
         if key is None:
             return sent
@@ -181,10 +184,10 @@ class OutgoingChanges:
         )
 
     def read(self, content: Content) -> bytes:
-        """All bytes of a small content, as they are stored.
+        """Reads all stored bytes of a small object, without decrypting them.
 
         Raises:
-            FileNotFoundError: a blob is gone, and so is the row that named it.
+            FileNotFoundError: A blob has been deleted, along with the row that referenced it.
         """
         if content.inline is not None:
             return content.inline
@@ -194,7 +197,7 @@ class OutgoingChanges:
         )
 
     def read_range(self, blob_id: bytes, offset: int, size_bytes: int) -> bytes:
-        """Some bytes of a blob, verified."""
+        """Reads and verifies a range of a blob."""
         reader = self._blobs.open(BlobId(blob_id))
         try:
             return reader.read(offset, size_bytes)
@@ -203,16 +206,16 @@ class OutgoingChanges:
 
 
 _CHANGES_MAX: Final = CHANGES_PER_BATCH_MAX // 2
-"""A change may be told as a few."""
+"""A single change can produce several messages."""
 
 
 def size_of(content: Content) -> int:
-    """How many bytes are kept."""
+    """Returns the stored size of the content."""
     return len(content.inline or b"") + sum(extent.size_bytes for extent in content.extents)
 
 
 class _Found:
-    """Changed rows, without the bytes of objects."""
+    """Collects the changed rows, without object data."""
 
     def __init__(self, region: str, sealing_key: bytes) -> None:
         self._region = region
@@ -232,14 +235,14 @@ class _Found:
             self.size_bytes += size_of(content)
 
     def look_up(self, snapshot: Snapshot, change: Change, source: int) -> None:
-        """Adds the messages of a change."""
+        """Adds the messages for a change."""
         match change:
             case VersionChange():
                 state = self._state(snapshot, change.bucket_name)
                 if state is None or state.bucket is None:
                     return
                 if state.bucket.bucket_id != change.bucket_id:
-                    return  # the bucket is gone, or has another name, which is told as well
+                    return  # The bucket was deleted or renamed, which is replicated separately.
                 bucket = self._place_of(state)
                 for metadata, content in find_changed_versions(snapshot, change):
                     has_bytes = None if metadata.is_delete_marker else content
@@ -272,7 +275,7 @@ class _Found:
         return self.buckets.get(name) or bucket_state(snapshot, name)
 
     def _place_of(self, state: BucketState) -> int:
-        """The message of a bucket."""
+        """Adds a bucket to the batch if necessary, and returns its index."""
         self.buckets.setdefault(state.name, state)
         return list(self.buckets).index(state.name)
 

@@ -1,4 +1,4 @@
-"""The mark of the own region on everything that a server with other regions writes."""
+"""Tags every command with the local region in a multi-region deployment."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ if TYPE_CHECKING:
 
 
 class CommitsOfRegion(Commits):
-    """The `Commits` port over another one, for commands that name their region.
+    """A `Commits` wrapper that sets the `region` field of commands.
 
     Args:
-        global_writes: sends the change to other regions, where its bucket needs that.
+        global_writes: Synchronously sends a change to other regions if the bucket requires that.
     """
 
     def __init__(

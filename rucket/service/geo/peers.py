@@ -18,16 +18,16 @@ _PENDING_CALLS_MAX: Final = 4096
 
 
 class Peer:
-    """Another region, with thread pools of its own, so that it cannot block other work.
+    """Another region, with dedicated thread pools so that it cannot block other work.
 
     A forwarded request can wait for a conditional write, and a conditional write waits for
-    messages. With one shared pool, two busy regions could fill their pools with calls that wait for
-    each other. Each of the three levels therefore has a separate pool.
+    messages. With a shared pool, two busy regions could deadlock by filling their pools with calls
+    that wait for each other. Each of the three levels therefore has a separate pool.
 
     Attributes:
-        messages: runs calls that the other region completes without calling any region.
-        decisions: runs conditional writes that the other region commits.
-        requests: runs forwarded client requests.
+        messages: Runs calls that the other region completes without calling any region.
+        decisions: Runs conditional writes that the other region commits.
+        requests: Runs forwarded client requests.
     """
 
     def __init__(

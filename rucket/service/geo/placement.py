@@ -1,4 +1,4 @@
-"""The home region of a bucket, and the region that answers a read of it."""
+"""Determines a bucket's home region and its multi-region read and write settings."""
 
 from __future__ import annotations
 
@@ -14,13 +14,14 @@ AS_USUAL: Final = BucketPlacement()
 
 
 def placement_of(bucket: BucketInfo) -> BucketPlacement:
-    """How a bucket is to be read and written."""
+    """Returns a bucket's multi-region settings, or the defaults."""
     return find_configuration(bucket, PLACEMENT, BucketPlacement) or AS_USUAL
 
 
 def home_of(settings: ServiceSettings, bucket: BucketInfo) -> str:
-    """The home region of a bucket. If that region is gone, the first remaining one stands in: all
-    regions choose the same.
+    """Returns the home region of a bucket.
+
+    If that region no longer exists, all regions choose the alphabetically first remaining region.
     """
     regions = settings.region, *settings.other_regions
     home = placement_of(bucket).home_region or bucket.home_region
@@ -28,5 +29,7 @@ def home_of(settings: ServiceSettings, bucket: BucketInfo) -> str:
 
 
 def is_at_home(settings: ServiceSettings, bucket: BucketInfo) -> bool:
-    """Whether this region does the work for a bucket that one region does for all."""
+    """Returns whether this region performs the bucket's tasks that only the home region
+    performs.
+    """
     return not settings.other_regions or home_of(settings, bucket) == settings.region

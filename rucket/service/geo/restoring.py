@@ -1,12 +1,13 @@
-"""Restoring a backup of a cluster into an empty one of any size.
+"""Restores a cluster backup into an empty cluster of any size.
 
-The backup acts as another region in a full sync, and the cluster takes it in through its usual way
-of writing: so bytes follow its own placement, and versions, dates, locks and settings stay.
+The backup acts as another region in a full sync, and the cluster stores the data through its normal
+write path. The data therefore follows the new cluster's placement, while versions, dates, locks and
+settings are preserved.
 
 ::
 
-    rows of the backup ──> FullSync ──> OutgoingChanges ──> IncomingChanges ──> the cluster
-    blobs of the backup ─────────────────┘            └──> how far it has come, in its log
+    backup rows ──> FullSync ──> OutgoingChanges ──> IncomingChanges ──> cluster
+    backup blobs ─────────────────────┘                   └──> progress, in the cluster's log
 """
 
 from __future__ import annotations
@@ -65,7 +66,7 @@ if TYPE_CHECKING:
     from rucket.state.changes import Change
 
 STREAM: Final = "restore"
-"""Under this name it is noted how far a restore has come."""
+"""The name of the stream that records the progress of a restore."""
 
 _PROGRESS_KEY: Final = b"progress"
 _JOINED_AS: Final = "restoring"
@@ -81,10 +82,10 @@ _MS_PER_S: Final = 1000
 
 
 class RestoreProgress(Record, frozen=True):
-    """The progress of a restore, as the cluster notes it.
+    """The progress of a restore, as stored in the cluster.
 
     Attributes:
-        counts: of restored buckets, users, access keys and versions.
+        counts: The numbers of restored buckets, users, access keys and versions.
     """
 
     backup: str
@@ -95,12 +96,12 @@ class RestoreProgress(Record, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class RestoreSource:
-    """A backup.
+    """The backup to restore from.
 
     Attributes:
-        name: of the backup, with that of its store.
-        index: its rows, for this use alone.
-        sealing_key: that its secret access keys are encrypted under.
+        name: The name of the backup, including the ID of its store.
+        index: A dedicated reader for the backup's rows.
+        sealing_key: The key that encrypts the backup's secret access keys.
     """
 
     name: str
@@ -114,8 +115,9 @@ class RestoreReport:
     """The result of a restore.
 
     Attributes:
-        left_out_count: how many versions couldn't be restored, also before an interruption.
-        problems: of this run's versions, each with why.
+        left_out_count: The number of versions that could not be restored, including in earlier
+            runs.
+        problems: The versions that this run could not restore, each with the reason.
     """
 
     bucket_count: int = 0
@@ -127,7 +129,7 @@ class RestoreReport:
 
 
 class _TellerOfBackup(OutgoingChanges):
-    """Sends the data of a backup. A missing master key ends the restore."""
+    """Reads the changes from a backup. A missing master key aborts the restore."""
 
     def __init__(self, source: RestoreSource, gateway: Gateway) -> None:
         super().__init__("", source.index, source.blobs, gateway.encryption, source.sealing_key)
@@ -141,10 +143,10 @@ class _TellerOfBackup(OutgoingChanges):
 
 
 class Restore:
-    """Brings all that a backup has into a cluster.
+    """Restores the entire contents of a backup into a cluster.
 
     Args:
-        progress: is told how many versions have been restored.
+        progress: Called with the number of versions restored so far.
     """
 
     def __init__(
@@ -158,11 +160,11 @@ class Restore:
         self._report = RestoreReport()
 
     async def run(self) -> RestoreReport:
-        """Restores, from where an interrupted restore of the same backup has come to.
+        """Runs the restore, resuming an interrupted restore of the same backup.
 
         Raises:
-            ConfigurationError: the cluster isn't empty, or lacks a key. Nothing was changed.
-            OperatingError: something can't be read or written now: to be run again.
+            ConfigurationError: The cluster is not empty or lacks a key. Nothing was changed.
+            OperatingError: A read or write failed. Run the restore again.
         """
         run = self._gateway.tasks.run_blocking
         await self._await_cluster_version()
@@ -265,9 +267,7 @@ class Restore:
         return self._teller.tell(changes, with_data=False)
 
     async def _with_bytes(self, told: Told, places: Sequence[int]) -> list[SentChange]:
-        """Some changes of a batch, versions with their stored bytes; without those that can't be
-        read.
-        """
+        """Returns the selected changes of a batch with their data, omitting unreadable versions."""
         found: dict[int, SentChange | None] = {}
 
         async def read(place: int) -> None:
@@ -293,12 +293,12 @@ class Restore:
         self._teller.problems.append(f"{name}, version {version_id}: {error}")
 
     async def _restore_large(self, version: LargeVersion) -> None:
-        """Restores a version in pieces; those that have arrived before an interruption stay."""
+        """Restores a version in pieces, reusing pieces from an interrupted run."""
         gateway, batch = self._gateway, version.batch
         (sent,) = batch.changes
         assert isinstance(sent, SentVersion), "nothing else has bytes"
         answer = await self._hearing.hear(batch)
-        if answer.results[0] in _SETTLED:  # it came before an interruption
+        if answer.results[0] in _SETTLED:  # An interrupted run has already restored the version.
             self._count(sent)
             return
         name = upload_name(sent.metadata)
@@ -326,7 +326,7 @@ class Restore:
         await self._take(msgspec.structs.replace(batch, changes=(whole,)))
 
     async def _take(self, batch: Batch) -> None:
-        """Has the cluster take all of a batch."""
+        """Applies a batch to the cluster, retrying changes that are ahead of the clock."""
         while True:
             answer = await self._hearing.hear(batch)
             if answer.ahead_ms > _AHEAD_MS_MAX:

@@ -1,7 +1,6 @@
-"""Sending large versions in pieces, some at a time, beside the stream: nothing small waits for
-them.
+"""Sends large versions in pieces in the background, so that they do not delay small changes.
 
-A piece that has arrived stays there, so that a version goes on where it broke off.
+The receiver keeps the pieces that have arrived, so an interrupted transfer can resume.
 """
 
 from __future__ import annotations
@@ -33,13 +32,13 @@ AT_ONCE: Final = 3
 WAITING_MAX: Final = 1000
 PIECE_SIZE_BYTES: Final = 8 * 1024 * 1024
 PIECE_COUNT_MAX: Final = 60_000
-"""Their numbers are u16."""
+"""Piece numbers are u16."""
 
 _PAUSE_S: Final = 0.05
 
 
 class Piece(NamedTuple):
-    """A run of bytes of a blob."""
+    """A byte range of a blob."""
 
     blob_id: bytes
     offset: int
@@ -47,7 +46,7 @@ class Piece(NamedTuple):
 
 
 def pieces_of(content: Content) -> Iterator[Piece]:
-    """The pieces of a content. Pieces of one blob are whole chunks of an encrypted object."""
+    """Splits content into pieces. Piece boundaries align with the chunks of an encrypted object."""
     size_bytes = PIECE_SIZE_BYTES
     while sum(-(-extent.size_bytes // size_bytes) for extent in content.extents) > PIECE_COUNT_MAX:
         size_bytes *= 2
@@ -79,11 +78,11 @@ async def send_pieces(
 async def send_in_pieces(
     tasks: Tasks, outgoing: OutgoingChanges, other: OtherRegion, version: LargeVersion
 ) -> None:
-    """Sends a version; pieces that have arrived before aren't sent again.
+    """Sends a version in pieces, skipping pieces that have already arrived.
 
     Raises:
-        FileNotFoundError: it is gone here.
-        OperatingError: it can't be read, or the other region doesn't take it.
+        FileNotFoundError: The version has been deleted locally.
+        OperatingError: The data cannot be read, or the other region rejects the version.
     """
     (sent,) = version.batch.changes
     assert isinstance(sent, SentVersion), "nothing else has bytes"
@@ -102,7 +101,7 @@ class _Upload(NamedTuple):
 
 
 class Uploads:
-    """The versions that are being sent in pieces."""
+    """Manages the transfers of versions that are sent in pieces."""
 
     def __init__(self, tasks: Tasks, outgoing: OutgoingChanges, other: OtherRegion) -> None:
         self._tasks = tasks
@@ -114,22 +113,24 @@ class Uploads:
         self._error: OperatingError | None = None
 
     def settled(self, position: StreamPosition) -> StreamPosition:
-        """The position up to which all versions have arrived, of those told up to `position`."""
+        """Returns the latest position, at most `position`, before which all transfers are
+        complete.
+        """
         uploads = [*self._waiting, *(upload for upload, _ in self._running.values())]
         positions = [position, *(upload.position for upload in uploads)]
         return min(positions, key=lambda each: each.sequence_number)
 
     def check(self) -> None:
-        """Raises the error that has ended a transfer, if one has failed."""
+        """Raises the error of a failed transfer, if any."""
         error, self._error = self._error, None
         if error is not None:
             raise error
 
     async def add(self, told: Told, place: int, position: StreamPosition) -> None:
-        """Sends a version that was told without its bytes; waits where too many are on their way.
+        """Queues the transfer of a version that was sent without data. Waits if the queue is full.
 
         Args:
-            position: where the stream goes on should it not arrive.
+            position: The position from which the stream must resume if the transfer fails.
         """
         while len(self._waiting) >= WAITING_MAX:
             await self._tasks.sleep(_PAUSE_S)
@@ -151,19 +152,19 @@ class Uploads:
             self._outgoing.miss(error)
         except OperatingError as error:
             self._error = error
-            return  # it still counts as on its way, until the stream goes back
+            return  # The transfer counts as pending until the stream rewinds.
         except FileNotFoundError:
-            pass  # it was replaced or removed since, which is told when its turn comes
+            pass  # The version was replaced or deleted, and that change will be sent later.
         del self._running[number]
         self._start()
 
     @property
     def are_over(self) -> bool:
-        """Whether all have arrived."""
+        """Whether all transfers are complete."""
         return not self._running and not self._waiting
 
     def cancel(self) -> None:
-        """Gives them all up: the stream goes back to before them."""
+        """Cancels all transfers, because the stream rewinds to an earlier position."""
         self._waiting.clear()
         for _, task in self._running.values():
             task.cancel()

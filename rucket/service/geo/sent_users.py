@@ -18,11 +18,11 @@ if TYPE_CHECKING:
 
 
 def sent_user(snapshot: Snapshot, change: UserChange) -> SentUser | None:
-    """The current state of a user, or None if the user is gone and its name is unknown.
+    """Returns the current state of a user, or None if the user is deleted and the name is unknown.
 
-    The message has the whole record for regions of earlier cluster versions, and all facts for the
-    others. The receiver merges the facts in one command, so a user never appears there without
-    its restrictions.
+    The message has the whole record for regions with earlier cluster versions, and all facts for
+    newer regions. The receiver merges the facts in a single command, so a user never appears there
+    without restrictions.
     """
     name = find_user_name(snapshot, "canonical_id", change.canonical_id) or change.name
     if not name:
@@ -39,7 +39,7 @@ def sent_user(snapshot: Snapshot, change: UserChange) -> SentUser | None:
 
 
 def deletion_of_namesakes(sent: SentUser) -> SentUser | None:
-    """The message that must precede `sent` if deleted users had the same name, or None.
+    """Returns the message that must precede `sent` if deleted users had the same name, or None.
 
     A region below cluster version 4 removes a user only for a message without a record. Without
     this message it would keep the deleted user, and rename the new user.

@@ -1,6 +1,4 @@
-"""Replication status: backlog and lag to each other region, from index and log, as any node sees
-them.
-"""
+"""Computes the replication backlog and lag for each other region from the local index and log."""
 
 from __future__ import annotations
 
@@ -42,16 +40,16 @@ _MS_PER_S: Final = 1000
 
 
 class OtherRegionView(msgspec.Struct, frozen=True):
-    """Another region, as the admin API shows it.
+    """Another region as reported by the admin API.
 
     Attributes:
-        state, reason: see `StreamState`; ``starting`` before anything is known.
-        lag_s: the age of the oldest change that hasn't arrived there; during a full sync, the time
-            since the region needed it.
-        waiting_records: how many changes haven't arrived.
-        waiting_bytes: of the objects among them.
-        sent_objects: how many changes have arrived there since the stream began.
-        clock_ahead_ms: how far this region's clock is ahead of that one's.
+        state, reason: See `StreamState`. The state is ``starting`` until the stream first reports.
+        lag_s: The age of the oldest undelivered change. During a full sync, the time since the
+            region fell behind.
+        waiting_records: The number of undelivered changes.
+        waiting_bytes: The total size of the undelivered objects.
+        sent_objects: The number of changes delivered since the stream began.
+        clock_ahead_ms: How far the local clock is ahead of the other region's clock.
     """
 
     name: str
@@ -65,10 +63,10 @@ class OtherRegionView(msgspec.Struct, frozen=True):
 
 
 class GeoView(msgspec.Struct, frozen=True):
-    """This region among the others.
+    """The multi-region status of the local region.
 
     Attributes:
-        conflict_count: how many versions have lost against one written elsewhere.
+        conflict_count: The number of versions that lost to a concurrent write in another region.
     """
 
     region: str
@@ -78,7 +76,7 @@ class GeoView(msgspec.Struct, frozen=True):
 
 
 async def view_regions(gateway: Gateway) -> GeoView:
-    """The replication status of this region, with that of each other one."""
+    """Returns the replication status of this region and of each other region."""
     return await gateway.tasks.run_blocking(_view, gateway)
 
 
@@ -91,8 +89,10 @@ def _view(gateway: Gateway) -> GeoView:
 
 
 class _Seen(NamedTuple):
-    """The streams in the index, by the name of their region: position, state, and since when the
-    region lacks changes that the log no longer has (0: none).
+    """The stream state read from the index.
+
+    `streams` maps each region to its position, its state, and the time since which it has needed a
+    full sync (0 if none is needed).
     """
 
     applied: int
@@ -138,7 +138,9 @@ def _describe(gateway: Gateway, seen: _Seen, log: LogOfNode) -> GeoView:
 
 
 def _waiting(log: LogOfNode, position: StreamPosition | None, applied: int) -> tuple[int, int, int]:
-    """How many changes haven't arrived, of how many bytes, and since when; roughly for many."""
+    """Returns the number, size and oldest time of undelivered changes. Large backlogs are
+    estimated.
+    """
     if position is None:
         return 0, 0, 0
     after = position.sequence_number

@@ -1,4 +1,4 @@
-"""The notes of a stream to another region, in the index of all nodes of its cluster."""
+"""The notes that a stream to another region stores in the replicated index."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ STATE_KEY: Final = b"state"
 FILLING_KEY: Final = b"filling"
 TOLD_KEY: Final = b"told"
 WITHHELD_KEY: Final = b"withheld"
-"""The other region's cluster version when entities that it did not know were first withheld."""
+"""The other region's cluster version at the time when entities were first withheld from it."""
 
 
 class StreamState(Record, frozen=True):
-    """The state of a stream, as it is noted for all nodes of its cluster.
+    """The state of a stream, which all nodes of the cluster can read.
 
     Attributes:
         state: ``following``, ``filling``, ``unreachable``, ``refused`` or ``waiting``.
-        reason: why the stream doesn't follow, if it doesn't.
-        ahead_ms: how far this region's clock is ahead of the other one's.
-        sent_count: how many changes have arrived there since the stream began.
+        reason: The reason why the stream is not following the log, if any.
+        ahead_ms: How far the local clock is ahead of the other region's clock.
+        sent_count: The number of changes delivered since the stream began.
     """
 
     state: str
@@ -33,5 +33,5 @@ class StreamState(Record, frozen=True):
 
 
 def decode_state(note: bytes) -> StreamState:
-    """The state that a stream has noted."""
+    """Decodes the state note of a stream."""
     return msgspec.msgpack.decode(note, type=StreamState)

@@ -1,5 +1,7 @@
-"""Large versions that another region sends in pieces. They are gathered as the parts of an upload
-that belongs to no bucket, so that pieces stay when the connection breaks, or a server ends.
+"""Receives large versions that another region sends in pieces.
+
+The pieces are stored as the parts of an upload that belongs to no bucket, so they survive
+connection failures and restarts.
 """
 
 from __future__ import annotations
@@ -27,7 +29,7 @@ if TYPE_CHECKING:
 
 
 async def open_upload(gateway: Gateway, request: UploadRequest) -> UploadState:
-    """The upload of a version, and which pieces are there already."""
+    """Opens or resumes the transfer of a version, and returns the pieces already received."""
     name = upload_name(request.metadata)
     with gateway.index.snapshot() as snapshot:
         for begun in transfers_of(snapshot, name):
@@ -58,7 +60,7 @@ async def open_upload(gateway: Gateway, request: UploadRequest) -> UploadState:
 async def take_piece(
     gateway: Gateway, name: str, upload_id: bytes, number: int, data: bytes
 ) -> bool:
-    """Keeps a piece; durable when this returns. False where its upload has ended."""
+    """Durably stores a piece. Returns False if the transfer has ended."""
     upload = gateway.index.read(
         lambda snapshot: find_upload(snapshot, TRANSFERS_ID, name, upload_id)
     )
@@ -76,7 +78,7 @@ async def take_piece(
 
 
 class _Piece:
-    """A piece as a body: it was verified when it came, and has no entity tag."""
+    """Presents a piece as a request body. The piece is already verified and needs no ETag."""
 
     def __init__(self, data: bytes) -> None:
         self._data = data
@@ -84,22 +86,22 @@ class _Piece:
         self.md5: Digest = _NoDigest()
 
     async def read(self) -> bytes:
-        """All of it, then nothing."""
+        """Returns all data on the first call, and empty bytes afterwards."""
         data, self._data = self._data, b""
         return data
 
     def hashers(self) -> Sequence[Hasher]:
-        """None."""
+        """Returns no hashers."""
         return ()
 
     def verify(self) -> None:
-        """The data has been verified already."""
+        """Does nothing, because the data has already been verified."""
 
 
 class _NoDigest:
     def update(self, data: bytes | bytearray | memoryview, /) -> None:
-        """No caller asks for the digest."""
+        """Does nothing, because the digest is never used."""
 
     def digest(self) -> bytes:
-        """An empty digest."""
+        """Returns an empty digest."""
         return b""

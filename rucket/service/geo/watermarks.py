@@ -1,12 +1,12 @@
-"""Watermarks: the time up to which all regions have all changes of each other. Tombstones from
-before are removed: no region can send an older version any more.
+"""Computes the time up to which every region has received the changes of every other region.
 
-::
+Older tombstones can be removed, because no region can still send an older version. Each region
+reports its own progress in the handshake, and the calling region records the report::
 
-    eu has told   ap up to 12:03, us up to 12:07        each reports its own when it is greeted,
-    us has told   ap up to 12:05, eu up to 12:01        and the greeting region notes it
+    eu has sent   to ap up to 12:03, to us up to 12:07
+    us has sent   to ap up to 12:05, to eu up to 12:01
 
-Stamps of different regions compare as those of their versions do.
+Timestamps from different regions are compared in the same way as version timestamps.
 """
 
 from __future__ import annotations
@@ -25,8 +25,9 @@ if TYPE_CHECKING:
 
 
 def told_from_here(snapshot: Snapshot, others: Sequence[str]) -> dict[str, int]:
-    """By region, the stamp up to which it has all changes of this one; without regions in a full
-    sync.
+    """Returns, per region, the timestamp up to which it has received all local changes.
+
+    Regions in a full sync are omitted.
     """
     found = {}
     for name in others:
@@ -40,7 +41,7 @@ def told_from_here(snapshot: Snapshot, others: Sequence[str]) -> dict[str, int]:
 
 
 def told_by_all(snapshot: Snapshot, others: Sequence[str]) -> int:
-    """The stamp up to which each region has told all others everything; 0 if that isn't known."""
+    """Returns the timestamp up to which all regions have replicated everything, or 0 if unknown."""
     told = [told_from_here(snapshot, others)]
     for name in others:
         note = stream_note(snapshot, STREAM_PREFIX + name, TOLD_KEY)

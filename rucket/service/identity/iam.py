@@ -1,8 +1,9 @@
-"""Users below an account: the root makes them, and their policies give them permissions.
+"""IAM users, which an account's root user creates and whose permissions come from policies.
 
-They are users like others, with names that no root can have: ``123456789012/name``. Their buckets
-and objects belong to the account. Source: IAM API Reference; IAM User Guide, "IAM and AWS STS
-quotas".
+IAM users are stored like other users, under names that no root user can have
+(``123456789012/name``). Their buckets and objects belong to the account.
+
+Source: IAM API Reference, and IAM User Guide, "IAM and AWS STS quotas".
 """
 
 from __future__ import annotations
@@ -69,10 +70,10 @@ _PATH: Final = re.compile(r"/|/[!-~]{1,510}/")
 
 
 class UserPage(NamedTuple):
-    """Some users, by name.
+    """A page of users, ordered by name.
 
     Attributes:
-        next_after: where the next page goes on; None on the last one.
+        next_after: The marker for the next page, or None on the last page.
     """
 
     users: list[User]
@@ -80,14 +81,14 @@ class UserPage(NamedTuple):
 
 
 def find_below(gateway: Gateway, account_id: str, name: str) -> User | None:
-    """The user of this name below an account."""
+    """Looks up an account's IAM user by name."""
     return gateway.index.read(lambda snapshot: find_user(snapshot, name_below(account_id, name)))
 
 
 async def list_below(
     gateway: Gateway, account_id: str, *, path_prefix: str, after: str, limit: int
 ) -> UserPage:
-    """The first `limit` users below an account whose paths begin so, after `after`."""
+    """Lists up to `limit` IAM users after `after` whose paths start with `path_prefix`."""
     prefix = f"{account_id}/".encode()
     start = prefix + after.encode() + b"\0" if after else prefix
     found: list[User] = []
@@ -105,11 +106,11 @@ async def list_below(
 
 
 async def create_below(gateway: Gateway, requester: Requester, name: str, path: str) -> User:
-    """Makes a user below the requester's account, who may do nothing yet.
+    """Creates an IAM user without any permissions in the requester's account.
 
     Raises:
-        ValidationError: the name isn't allowed.
-        EntityAlreadyExists: a user has that name.
+        ValidationError: The name or path is invalid.
+        EntityAlreadyExists: The name is already in use.
     """
     _check("UserName", name, _NAME)
     _check("Path", path, _PATH)
@@ -131,11 +132,11 @@ async def create_below(gateway: Gateway, requester: Requester, name: str, path: 
 
 
 async def delete_below(gateway: Gateway, user: User) -> None:
-    """Removes a user without access keys and policies.
+    """Deletes an IAM user, who must have no access keys or policies.
 
     Raises:
-        DeleteConflict: there are access keys or policies.
-        NoSuchEntity: the user is gone.
+        DeleteConflict: The user still has access keys or policies.
+        NoSuchEntity: The user no longer exists.
     """
     has_policies = user.iam is not None and (user.iam.policies or user.iam.managed_policies)
     if has_policies or access_keys_of(gateway, user):
@@ -147,18 +148,18 @@ async def delete_below(gateway: Gateway, user: User) -> None:
 
 
 async def move_below(gateway: Gateway, user: User, path: str) -> None:
-    """Gives a user another path."""
+    """Changes the path of an IAM user."""
     _check("NewPath", path, _PATH)
     await _change(gateway, user, lambda iam: msgspec.structs.replace(iam, path=path))
 
 
-# --- policies
+# --- Policies
 async def put_policy(gateway: Gateway, user: User, name: str, document: bytes) -> None:
-    """Gives a user a policy, or another one of this name. It counts with the next request.
+    """Adds or replaces an inline policy, which takes effect with the next request.
 
     Raises:
-        MalformedPolicyDocument: it is none.
-        LimitExceeded: all of them are too long.
+        MalformedPolicyDocument: The document is invalid.
+        LimitExceeded: The user's policies would exceed the total size limit.
     """
     _check("PolicyName", name, _POLICY_NAME)
     try:
@@ -180,10 +181,10 @@ async def put_policy(gateway: Gateway, user: User, name: str, document: bytes) -
 
 
 async def delete_policy(gateway: Gateway, user: User, name: str) -> None:
-    """Takes a policy away.
+    """Deletes an inline policy.
 
     Raises:
-        NoSuchEntity: the user has none of this name.
+        NoSuchEntity: The user has no policy with this name.
     """
 
     def without_policy(iam: IamUser) -> IamUser:
@@ -196,10 +197,10 @@ async def delete_policy(gateway: Gateway, user: User, name: str) -> None:
 
 
 async def attach_policy(gateway: Gateway, user: User, arn: str) -> None:
-    """Gives a user one of the managed policies, which all accounts have.
+    """Attaches a managed policy to a user.
 
     Raises:
-        NoSuchEntity: there is none with this ARN.
+        NoSuchEntity: No managed policy has this ARN.
     """
     if arn not in MANAGED_POLICIES:
         raise NoSuchEntity(f"Policy {arn} does not exist or is not attachable.")
@@ -212,10 +213,10 @@ async def attach_policy(gateway: Gateway, user: User, arn: str) -> None:
 
 
 async def detach_policy(gateway: Gateway, user: User, arn: str) -> None:
-    """Takes it away.
+    """Detaches a managed policy from a user.
 
     Raises:
-        NoSuchEntity: the user hasn't got it.
+        NoSuchEntity: The policy is not attached.
     """
 
     def without_policy(iam: IamUser) -> IamUser:
@@ -227,9 +228,9 @@ async def detach_policy(gateway: Gateway, user: User, arn: str) -> None:
     await _change(gateway, user, without_policy)
 
 
-# --- access keys
+# --- Access keys
 def access_keys_of(gateway: Gateway, user: User) -> list[AccessKey]:
-    """The access keys of a user, by id."""
+    """Returns the access keys of a user, ordered by ID."""
     prefix = access_key_attribute(user.name)
     with gateway.index.snapshot() as snapshot:
         rows = snapshot.scan(
@@ -240,10 +241,10 @@ def access_keys_of(gateway: Gateway, user: User) -> list[AccessKey]:
 
 
 async def add_access_key(gateway: Gateway, user: User) -> NewAccessKey:
-    """Gives a user another access key.
+    """Creates an access key for a user.
 
     Raises:
-        LimitExceeded: two are enough to change from one to the other.
+        LimitExceeded: The user already has two keys, which is enough for key rotation.
     """
     if len(access_keys_of(gateway, user)) >= ACCESS_KEYS_MAX:
         raise LimitExceeded(f"Cannot exceed quota for AccessKeysPerUser: {ACCESS_KEYS_MAX}")
@@ -261,7 +262,7 @@ async def switch_access_key(
     """Activates or deactivates an access key.
 
     Raises:
-        NoSuchEntity: the user hasn't got it.
+        NoSuchEntity: The user has no such key.
     """
     _check_has_key(gateway, user, access_key_id)
 
@@ -275,10 +276,10 @@ async def switch_access_key(
 
 
 async def remove_access_key(gateway: Gateway, user: User, access_key_id: str) -> None:
-    """Takes an access key away.
+    """Deletes an access key.
 
     Raises:
-        NoSuchEntity: the user hasn't got it.
+        NoSuchEntity: The user has no such key.
     """
     _check_has_key(gateway, user, access_key_id)
     command = DeleteAccessKey(new_commit_id(gateway), user.name, access_key_id)
@@ -298,21 +299,21 @@ def _check_has_key(gateway: Gateway, user: User, access_key_id: str) -> None:
         raise NoSuchEntity(f"The Access Key with id {access_key_id} cannot be found.")
 
 
-# --- shared by users, keys and policies
+# --- Shared helpers
 async def _change(
     gateway: Gateway,
     user: User,
     edit: Callable[[IamUser], IamUser],
     restated: Collection[EntityKey] = (),
 ) -> None:
-    """Changes the present state of a user, also while others change it.
+    """Applies an edit to the current state of a user, retrying after concurrent changes.
 
     Args:
-        restated: see `commit_user_change`.
+        restated: See `commit_user_change`.
 
     Raises:
-        NoSuchEntity: the user is gone.
-        ConcurrentModification: others change the same all the time.
+        NoSuchEntity: The user no longer exists.
+        ConcurrentModification: Every attempt conflicted with another change.
     """
     for _ in range(_ATTEMPTS_MAX):
         found = gateway.index.read(lambda snapshot: find_user(snapshot, user.name))
@@ -328,7 +329,7 @@ async def _change(
 
 
 def _is_root(gateway: Gateway, snapshot: Snapshot, requester: Requester, name: str) -> bool:
-    """Whether the account's root is called so: policies would mean both."""
+    """Returns whether the root user has this name, which would make policies ambiguous."""
     canonical_id = requester.canonical_id
     names = [user.name for user in gateway.settings.users if user.canonical_id == canonical_id]
     names.append(find_user_name(snapshot, "canonical_id", canonical_id) or "")

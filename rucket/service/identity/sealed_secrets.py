@@ -1,11 +1,13 @@
-"""Secret access keys as they lie in the index: encrypted, bound to the key and user they belong to.
+"""Encrypts secret access keys for storage in the index, bound to their key ID and user.
 
 ::
 
     format_version u8 | nonce, 12 bytes | AES-256-GCM ciphertext and tag
 
-The key is derived from the node's sealing key; access key id and user name are authenticated, so
-that a sealed secret can't be moved to another row. Source: RFC 5869 (HKDF), NIST SP 800-38D (GCM).
+The encryption key is derived from the node's sealing key. The access key ID and the user name are
+authenticated, so a sealed secret cannot be moved to another row.
+
+Source: RFC 5869 (HKDF) and NIST SP 800-38D (GCM).
 """
 
 from __future__ import annotations
@@ -33,10 +35,10 @@ _OPENED_SECRETS_MAX = 1024
 
 
 class SecretSealer:
-    """Seals and opens secrets.
+    """Encrypts and decrypts secret access keys.
 
     Args:
-        sealing_key: 32 bytes, the node's.
+        sealing_key: The node's 32-byte sealing key.
     """
 
     def __init__(self, sealing_key: bytes) -> None:
@@ -45,7 +47,7 @@ class SecretSealer:
         self._opened: OrderedDict[tuple[bytes, bytes], str] = OrderedDict()
 
     def seal(self, secret: str, access_key_id: str, user_name: str, random: Random) -> bytes:
-        """The sealed form of a secret."""
+        """Encrypts a secret."""
         nonce = random.token_bytes(_NONCE_SIZE_BYTES)
         owner = _owner(access_key_id, user_name)
         return (
@@ -53,11 +55,12 @@ class SecretSealer:
         )
 
     def open(self, access_key: AccessKey) -> str:
-        """The secret of an access key. The last ones that were opened are remembered.
+        """Decrypts the secret of an access key. Recent results are cached.
 
         Raises:
-            UnknownFormatError: a newer Rucket sealed it.
-            CorruptionError: it was sealed with another key, for another access key, or changed.
+            UnknownFormatError: The secret was sealed by a newer version of Rucket.
+            CorruptionError: The secret was modified, belongs to another access key, or was sealed
+                with a different key.
         """
         sealed = access_key.sealed_secret
         user_name = access_key.sealed_for or access_key.user_name
@@ -86,10 +89,10 @@ class SecretSealer:
 
 @lru_cache(maxsize=2)
 def sealer_of(sealing_key: bytes) -> SecretSealer:
-    """The sealer with a node's sealing key: deriving its key takes a while."""
+    """Returns a cached sealer for a sealing key, because key derivation is slow."""
     return SecretSealer(sealing_key)
 
 
 def _owner(access_key_id: str, user_name: str) -> bytes:
-    """Neither holds a NUL."""
+    """Returns the associated data. Neither field can contain the NUL separator."""
     return f"{access_key_id}\0{user_name}".encode()

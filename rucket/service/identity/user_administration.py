@@ -1,8 +1,8 @@
-"""Making, changing and removing users and access keys, for the admin API.
+"""Admin API operations that create, update and delete users and access keys.
 
-Users of the configuration show here but are changed there. Names, canonical ids, e-mail addresses
-and access key ids are unique among users of both kinds: `apply` ensures that in the index, this
-module between index and configuration.
+Users from the configuration are listed here, but can be changed only in the configuration. Names,
+canonical IDs, email addresses and access key IDs are unique across both kinds of user. `apply`
+enforces uniqueness within the index, and this module checks against the configuration.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ if TYPE_CHECKING:
 USERS_PER_SLICE = 500
 BUCKETS_NAMED_MAX = 10
 KNOWS_DISABLED_USERS = 3
-"""The cluster version from which on users can be disabled."""
+"""The first cluster version that supports disabling users."""
 ACCESS_KEYS_SHOWN_MAX = 100
 
 _ACCESS_KEY_PREFIX = "RKIA"
@@ -75,7 +75,7 @@ _TEXTS = {
 
 @dataclass(frozen=True, slots=True)
 class UserView:
-    """A user, as the admin API shows one."""
+    """A user as reported by the admin API."""
 
     name: str
     canonical_id: str
@@ -89,7 +89,7 @@ class UserView:
 
 @dataclass(frozen=True, slots=True)
 class NewAccessKey:
-    """An access key with its secret: shown once, when it is made."""
+    """An access key with its secret, which is shown only once, at creation."""
 
     access_key_id: str
     secret_access_key: str = field(repr=False)
@@ -97,7 +97,7 @@ class NewAccessKey:
 
 @dataclass(frozen=True, slots=True)
 class UserRequest:
-    """The fields of a new user; empty ones are chosen here."""
+    """The fields of a new user. Empty fields get default values."""
 
     name: str
     canonical_id: str = ""
@@ -106,7 +106,7 @@ class UserRequest:
 
 
 async def list_users(gateway: Gateway) -> list[UserView]:
-    """All users: the configuration's in its order, then the others by name."""
+    """Returns the configured users in configuration order, then the stored users by name."""
     views = [_configured_view(user) for user in gateway.settings.users]
     configured_names = {view.name for view in views}
     start = b""
@@ -123,10 +123,10 @@ async def list_users(gateway: Gateway) -> list[UserView]:
 
 
 def get_user(gateway: Gateway, name: str) -> UserView:
-    """One user.
+    """Looks up a user by name.
 
     Raises:
-        NoSuchUser: there is none of that name.
+        NoSuchUser: The user does not exist.
     """
     configured = _configured_user(gateway, name)
     if configured is not None:
@@ -138,13 +138,13 @@ def get_user(gateway: Gateway, name: str) -> UserView:
 async def create_user(
     gateway: Gateway, request: UserRequest, access_key: NewAccessKey | None
 ) -> UserView:
-    """Makes a user and, if wanted, a first access key.
+    """Creates a user and, optionally, a first access key.
 
-    These are two commands; should the second one be refused, the first is taken back.
+    This takes two commands. If the access key is rejected, the user is deleted again.
 
     Raises:
-        InvalidArgument: a text isn't acceptable.
-        UserAlreadyExists: another user has one of them.
+        InvalidArgument: A field is invalid.
+        UserAlreadyExists: Another user has the same name, ID, email address or access key.
     """
     canonical_id = request.canonical_id or _new_canonical_id(gateway, request.name)
     user = User(
@@ -168,8 +168,10 @@ async def create_user(
 
 
 def _new_canonical_id(gateway: Gateway, name: str) -> str:
-    """A new canonical id. Where regions replicate, it follows from the name: a user that two of
-    them make at the same time is one user.
+    """Generates a canonical ID.
+
+    With multiple regions, the ID is derived from the name, so that concurrent creations of the same
+    name produce the same user.
     """
     if gateway.settings.other_regions:
         return hashlib.sha256(f"rucket user:{name}".encode()).hexdigest()
@@ -184,11 +186,11 @@ async def update_user(
     *,
     is_disabled: bool | None = None,
 ) -> UserView:
-    """Changes what isn't None.
+    """Updates the fields that are not None.
 
     Raises:
-        InvalidArgument, NoSuchUser, UserFromConfig, UserAlreadyExists: why not.
-        InvalidRequest: nodes of the cluster don't know disabled users yet.
+        InvalidArgument, NoSuchUser, UserFromConfig, UserAlreadyExists: The update is not allowed.
+        InvalidRequest: The cluster version does not support disabling users.
     """
     _refuse_configured(gateway, name)
     with gateway.index.snapshot() as snapshot:
@@ -234,10 +236,10 @@ async def commit_user_change(
 
 
 async def delete_user(gateway: Gateway, name: str) -> None:
-    """Removes a user and all access keys, and the users below the account.
+    """Deletes a user, the user's access keys, and the account's IAM users.
 
     Raises:
-        NoSuchUser, UserFromConfig, UserOwnsBuckets: why not.
+        NoSuchUser, UserFromConfig, UserOwnsBuckets: The user cannot be deleted.
     """
     _refuse_configured(gateway, name)
     with gateway.index.snapshot() as snapshot:
@@ -255,7 +257,7 @@ async def delete_user(gateway: Gateway, name: str) -> None:
             "(rucket admin bucket give)."
         )
     committed(await gateway.commits.commit(DeleteUser(new_commit_id(gateway), name)))
-    # Users below the account, which gets no new ones any more.
+    # Delete the IAM users. The account can no longer create new users.
     below = f"{account_id}/".encode()
     while names := gateway.index.read(lambda snapshot: _some_names(snapshot, below)):
         for each in names:
@@ -268,10 +270,10 @@ def _some_names(snapshot: Snapshot, prefix: bytes) -> list[str]:
 
 
 async def create_access_key(gateway: Gateway, name: str, access_key: NewAccessKey) -> None:
-    """Gives a user another access key.
+    """Adds an access key to a user.
 
     Raises:
-        InvalidArgument, NoSuchUser, UserFromConfig, UserAlreadyExists: why not.
+        InvalidArgument, NoSuchUser, UserFromConfig, UserAlreadyExists: The key cannot be added.
     """
     _refuse_configured(gateway, name)
     _check_access_key(gateway, access_key)
@@ -279,10 +281,10 @@ async def create_access_key(gateway: Gateway, name: str, access_key: NewAccessKe
 
 
 async def delete_access_key(gateway: Gateway, name: str, access_key_id: str) -> None:
-    """Takes an access key away.
+    """Deletes an access key.
 
     Raises:
-        NoSuchUser, NoSuchAccessKey, UserFromConfig: why not.
+        NoSuchUser, NoSuchAccessKey, UserFromConfig: The key cannot be deleted.
     """
     _refuse_configured(gateway, name)
     with gateway.index.snapshot() as snapshot:
@@ -295,21 +297,21 @@ async def delete_access_key(gateway: Gateway, name: str, access_key_id: str) -> 
 def new_access_key(
     gateway: Gateway, access_key_id: str = "", secret_access_key: str = ""
 ) -> NewAccessKey:
-    """An access key with the caller's values; the others are random."""
+    """Builds an access key, generating random values for the fields that are not given."""
     identifier = gateway.random.token_bytes(_ACCESS_KEY_RANDOM_BYTES)
     secret = gateway.random.token_bytes(_SECRET_RANDOM_BYTES)
     return NewAccessKey(
         access_key_id or _ACCESS_KEY_PREFIX + base64.b32encode(identifier).decode(),
-        # Without +, / and -: shells, URLs and command lines take it as it is.
+        # Avoid +, / and -, so that the secret needs no quoting in shells, URLs and command lines.
         secret_access_key or base64.b64encode(secret, b"._").decode(),
     )
 
 
 async def commit_access_key(gateway: Gateway, name: str, access_key: NewAccessKey) -> None:
-    """Gives it to a user, its secret sealed.
+    """Commits an access key for a user, with the secret encrypted.
 
     Raises:
-        NoSuchUser, UserAlreadyExists: why not.
+        NoSuchUser, UserAlreadyExists: The user does not exist, or the key ID is in use.
     """
     sealed = sealer_of(gateway.settings.sealing_key).seal(
         access_key.secret_access_key, access_key.access_key_id, name, gateway.random

@@ -1,8 +1,9 @@
-"""Users: from an access key to a requester, from a canonical id to a name.
+"""Resolves access keys to requesters, and canonical IDs to users.
 
-Users come from the configuration or, made by the admin API, from the index; the configuration wins.
-Each is the root of an account, below which there may be others (`rucket.service.identity.iam`).
-Index rows are read with every request, so that a change is in force at once in every worker.
+Users come from the configuration or from the index, where the admin API creates them. The
+configuration takes precedence. Each user is the root of an account, which may have IAM users
+(`rucket.service.identity.iam`). Every request reads the index, so changes take effect immediately
+in all workers.
 """
 
 from __future__ import annotations
@@ -29,17 +30,17 @@ _ACCOUNTS_PER_HALF = 10**12 // 2
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """The user of an access key, and the secret that signatures are verified with."""
+    """The user of an access key, and the secret for verifying signatures."""
 
     requester: Requester
     secret_access_key: str = field(repr=False)
 
 
 def find_credentials(gateway: Gateway, access_key_id: str) -> Credentials | None:
-    """The credentials of an access key; None if no user has it.
+    """Returns the credentials of an access key, or None if the key is unknown or inactive.
 
     Raises:
-        CorruptionError: its secret can't be opened.
+        CorruptionError: The secret cannot be decrypted.
     """
     configured = _configured_credentials(gateway.settings).get(access_key_id)
     if configured is not None:
@@ -69,7 +70,7 @@ def find_credentials(gateway: Gateway, access_key_id: str) -> Credentials | None
 
 @lru_cache(maxsize=16)
 def _configured_credentials(settings: ServiceSettings) -> dict[str, Credentials]:
-    """The configuration's credentials, by access key; of two with the same one, the first."""
+    """Returns the configured credentials by access key ID. For duplicates, the first user wins."""
     return {
         user.access_key_id: Credentials(_configured_requester(user), user.secret_access_key)
         for user in reversed(settings.users)
@@ -77,9 +78,7 @@ def _configured_credentials(settings: ServiceSettings) -> dict[str, Credentials]
 
 
 def find_requester(gateway: Gateway, name: str) -> Requester | None:
-    """The user of this name, as a requester; None if there is none. Users below an account are
-    named ``123456789012/name``.
-    """
+    """Returns the named user as a requester, or None. IAM users are named ``123456789012/name``."""
     for configured in gateway.settings.users:
         if configured.name == name:
             return _configured_requester(configured)
@@ -93,7 +92,7 @@ def find_requester(gateway: Gateway, name: str) -> Requester | None:
 def _find_by_id(
     settings: ServiceSettings, snapshot: Snapshot, canonical_id: str
 ) -> ConfiguredUser | User | None:
-    """The user with this canonical id; None for one who is gone."""
+    """Returns the user with this canonical ID, or None if the user no longer exists."""
     for configured in settings.users:
         if configured.canonical_id == canonical_id:
             return configured
@@ -102,19 +101,21 @@ def _find_by_id(
 
 
 def display_name_of(settings: ServiceSettings, snapshot: Snapshot, canonical_id: str) -> str:
-    """The display name of the user with this canonical id; empty for one who is gone."""
+    """Returns the display name for a canonical ID, or an empty string if the user no longer
+    exists.
+    """
     user = _find_by_id(settings, snapshot, canonical_id)
     return "" if user is None else user.display_name
 
 
 def user_name_of(settings: ServiceSettings, snapshot: Snapshot, canonical_id: str) -> str:
-    """The name of the user with this canonical id; empty for one who is gone."""
+    """Returns the user name for a canonical ID, or an empty string if the user no longer exists."""
     user = _find_by_id(settings, snapshot, canonical_id)
     return "" if user is None else user.name
 
 
 def find_canonical_id(settings: ServiceSettings, snapshot: Snapshot, email: str) -> str | None:
-    """The canonical id of the user with this e-mail address; None if there is none."""
+    """Returns the canonical ID of the user with this email address, or None."""
     for configured in settings.users:
         if configured.email and configured.email.lower() == email.lower():
             return configured.canonical_id
@@ -124,13 +125,13 @@ def find_canonical_id(settings: ServiceSettings, snapshot: Snapshot, email: str)
 
 
 def is_user(settings: ServiceSettings, snapshot: Snapshot, canonical_id: str) -> bool:
-    """Whether an account has this canonical id."""
+    """Returns whether an account has this canonical ID."""
     user = _find_by_id(settings, snapshot, canonical_id)
     return user is not None and "/" not in user.name
 
 
 def account_id_of(settings: ServiceSettings, snapshot: Snapshot, canonical_id: str) -> str:
-    """The 12 digits of the account that the user with this canonical id is the root of."""
+    """Returns the 12-digit ID of the account whose root user has this canonical ID."""
     user = _find_by_id(settings, snapshot, canonical_id)
     if isinstance(user, User) and user.account_id:
         return user.account_id
@@ -138,15 +139,19 @@ def account_id_of(settings: ServiceSettings, snapshot: Snapshot, canonical_id: s
 
 
 def derived_account_id(canonical_id: str) -> str:
-    """The account of a user without a stored one: of the configuration, or made by an early
-    release. It is in the lower half of all accounts; stored ones are in the upper half.
+    """Derives the account ID of a user who has no stored account ID.
+
+    This applies to configured users and users created by early releases. Derived IDs are in the
+    lower half of the ID range, and stored IDs are in the upper half.
     """
     return f"{_number_of(canonical_id):012}"
 
 
 def new_account_id(snapshot: Snapshot, canonical_id: str) -> str:
-    """A new user's account, which no other user has. It follows from the canonical id, so that a
-    user who is deleted and made again with the same id keeps it.
+    """Returns an unused account ID for a new user.
+
+    The ID is derived from the canonical ID, so a user who is recreated with the same canonical ID
+    keeps the account ID.
     """
     text = canonical_id
     while True:
@@ -174,7 +179,7 @@ def _configured_requester(user: ConfiguredUser) -> Requester:
 def _requester_below(
     settings: ServiceSettings, snapshot: Snapshot, user: User, iam: IamUser
 ) -> Requester | None:
-    """A user below an account; None where the account is gone, or disabled."""
+    """Returns an IAM user as a requester, or None if the account is deleted or disabled."""
     root = _find_by_id(settings, snapshot, iam.root_id)
     if root is None or (isinstance(root, User) and root.is_disabled):
         return None

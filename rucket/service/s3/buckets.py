@@ -1,4 +1,4 @@
-"""Buckets: make, remove, configure, find and list them."""
+"""Creates, deletes, configures, finds and lists buckets."""
 
 from __future__ import annotations
 
@@ -61,10 +61,10 @@ _DEFAULT_REGION = "us-east-1"
 
 @dataclass(frozen=True, slots=True)
 class BucketPage:
-    """Some of a requester's buckets, by name.
+    """A page of a requester's buckets, ordered by name.
 
     Attributes:
-        next_after: where the next page goes on; None on the last one.
+        next_after: The marker for the next page, or None on the last page.
     """
 
     buckets: list[BucketInfo]
@@ -72,10 +72,10 @@ class BucketPage:
 
 
 def existing_bucket(snapshot: Snapshot, name: str) -> BucketInfo:
-    """The bucket called `name`.
+    """Looks up a bucket by name.
 
     Raises:
-        NoSuchBucket: there is none, which every client may know.
+        NoSuchBucket: The bucket does not exist. Any client may learn this.
     """
     bucket = find_bucket(snapshot, name)
     if bucket is None:
@@ -86,12 +86,11 @@ def existing_bucket(snapshot: Snapshot, name: str) -> BucketInfo:
 def check_expected_owner(
     settings: ServiceSettings, snapshot: Snapshot, bucket: BucketInfo, expected: str | None
 ) -> None:
-    """Returns if a bucket has the owner that a client expects, named by account or canonical id;
-    None: the client names none.
+    """Checks a bucket's owner against an expected account ID or canonical ID, unless that is None.
 
     Raises:
-        InvalidBucketOwnerAWSAccountID: no user has that name.
-        AccessDenied: another user owns it.
+        InvalidBucketOwnerAWSAccountID: `expected` is neither an account ID nor a known user.
+        AccessDenied: Another user owns the bucket.
     """
     if expected in (None, bucket.owner_id):
         return
@@ -107,11 +106,11 @@ def check_expected_owner(
 
 
 def authorized_bucket(snapshot: Snapshot, access: Access, name: str) -> BucketInfo:
-    """The bucket called `name`, if `access` to it is allowed.
+    """Looks up a bucket and authorizes `access` to it.
 
     Raises:
-        NoSuchBucket: there is none.
-        AccessDenied: they may not.
+        NoSuchBucket: The bucket does not exist.
+        AccessDenied: The request is not allowed.
     """
     bucket = existing_bucket(snapshot, name)
     authorize(access, bucket)
@@ -119,7 +118,7 @@ def authorized_bucket(snapshot: Snapshot, access: Access, name: str) -> BucketIn
 
 
 def head_bucket(gateway: Gateway, access: Access, name: str) -> BucketInfo:
-    """The same, from a snapshot of its own."""
+    """Like `authorized_bucket`, but takes its own snapshot."""
     return gateway.index.read(lambda snapshot: authorized_bucket(snapshot, access, name))
 
 
@@ -135,22 +134,24 @@ async def create_bucket(
     tagging: Tagging | None = None,
     known: Known = NOTHING_KNOWN,
 ) -> None:
-    """Makes a bucket that belongs to `requester`; one they have already stays as it is, and has to
-    be as they want it. A request with tags is for a new one: infrastructure tools tell by the
-    answer that a bucket is another stack's.
+    """Creates a bucket owned by `requester`.
+
+    If the requester already owns the bucket, it is left unchanged and must match the request. A
+    request with tags always requires a new bucket, because infrastructure tools rely on the error
+    to detect a bucket of another stack.
 
     Args:
-        location_constraint: the region that the client asks for; empty for any.
-        object_ownership: the owner of objects that others write to it; empty for the writers.
-        is_locked: whether its versions can be locked, which takes versions.
-        known: of the request, for policies.
+        location_constraint: The requested region, or an empty string for any region.
+        object_ownership: The Object Ownership setting. If empty, writers own their objects.
+        is_locked: Whether to enable Object Lock, which also enables versioning.
+        known: The request context for policy conditions.
 
     Raises:
-        AccessDenied: anonymous requesters own nothing, others may not.
-        InvalidBucketName: the name breaks S3's rules.
-        IllegalLocationConstraintException: another region was asked for.
-        BucketAlreadyExists: another user has it.
-        BucketAlreadyOwnedByYou: they have it, and it isn't what they ask for, or is to have tags.
+        AccessDenied: The requester is anonymous or lacks permission.
+        InvalidBucketName: The name violates S3's naming rules.
+        IllegalLocationConstraintException: The requested region is unknown.
+        BucketAlreadyExists: Another user owns the bucket.
+        BucketAlreadyOwnedByYou: The requester owns the bucket, and the request differs or has tags.
     """
     arn = BUCKET_ARN_PREFIX + name
     for action in _creating_actions(acl, object_ownership, is_locked=is_locked, tagging=tagging):
@@ -199,20 +200,20 @@ async def create_bucket(
 
 
 def _are_alike(bucket: BucketInfo, other: BucketInfo, name: str) -> bool:
-    """Whether two buckets of one owner have the same of a configuration, said or by default."""
+    """Returns whether two buckets have the same effective value for a configuration."""
     found, wanted = bucket.configurations.get(name), other.configurations.get(name)
     if name == ACL:
         return stored_acl(found, bucket.owner_id) == stored_acl(wanted, other.owner_id)
     if name == OWNERSHIP:
         return object_ownership(bucket) == object_ownership(other)
     assert name == OBJECT_LOCK, name
-    return found is not None  # its default retention is said later
+    return found is not None  # The default retention is configured later.
 
 
 def _creating_actions(
     acl: RequestedAcl, object_ownership: str, *, is_locked: bool, tagging: Tagging | None
 ) -> list[str]:
-    """The actions that making such a bucket takes. Source: S3 API Reference, "CreateBucket"."""
+    """Returns the actions that the creation requires. Source: S3 API Reference, "CreateBucket"."""
     actions = ["s3:CreateBucket"]
     if acl and acl.canned != "private":
         actions.append("s3:PutBucketAcl")
@@ -226,10 +227,10 @@ def _creating_actions(
 
 
 async def delete_bucket(gateway: Gateway, access: Access, name: str) -> None:
-    """Removes an empty bucket; uploads pending in it end.
+    """Deletes an empty bucket and aborts its incomplete uploads.
 
     Raises:
-        NoSuchBucket, AccessDenied, BucketNotEmpty: S3's reasons.
+        NoSuchBucket, AccessDenied, BucketNotEmpty: Under the same conditions as in S3.
     """
     bucket = head_bucket(gateway, access, name)
     command = DeleteBucket(
@@ -243,15 +244,15 @@ async def delete_bucket(gateway: Gateway, access: Access, name: str) -> None:
 async def put_configuration(
     gateway: Gateway, bucket: BucketInfo, configuration: str, document: bytes | None
 ) -> None:
-    """Gives a bucket an S3 document, or takes it away: None. Durable when this returns.
+    """Sets a configuration document, or deletes it if `document` is None. Durable on return.
 
     Args:
-        bucket: which the requester may configure so.
-        configuration: the document's name in `BucketInfo.configurations`.
-        document: as the client will get it back.
+        bucket: The bucket, for which the caller has authorized the request.
+        configuration: The name of the document in `BucketInfo.configurations`.
+        document: The document in the form that clients will read back.
 
     Raises:
-        NoSuchBucket: it is gone by now.
+        NoSuchBucket: The bucket has been deleted.
     """
     command = PutBucketConfiguration(
         commit_id=new_commit_id(gateway),
@@ -264,11 +265,11 @@ async def put_configuration(
 
 
 async def put_versioning(gateway: Gateway, bucket: BucketInfo, versioning: str) -> None:
-    """Enables versioning of a bucket, or suspends it. Durable when this returns.
+    """Enables or suspends versioning on a bucket. Durable on return.
 
     Raises:
-        NoSuchBucket: it is gone by now.
-        InvalidBucketState: its versions can be locked, so they stay.
+        NoSuchBucket: The bucket has been deleted.
+        InvalidBucketState: The bucket has Object Lock, so versioning cannot be suspended.
     """
     command = PutBucketVersioning(
         commit_id=new_commit_id(gateway),
@@ -280,10 +281,10 @@ async def put_versioning(gateway: Gateway, bucket: BucketInfo, versioning: str) 
 
 
 def location_constraint_of(gateway: Gateway, bucket: BucketInfo) -> str:
-    """The location that GetBucketLocation answers.
+    """Returns the location that GetBucketLocation reports.
 
-    It is the one that the bucket was made with, or else the region, which S3 leaves empty for
-    us-east-1.
+    This is the location given at creation, or else the region. As in S3, us-east-1 is reported as
+    an empty string.
     """
     if bucket.location:
         return bucket.location
@@ -303,12 +304,12 @@ async def list_buckets(
     limit: int,
     known: Known = NOTHING_KNOWN,
 ) -> BucketPage:
-    """The first `limit` buckets of `requester` in `region` whose names begin with `prefix`.
+    """Lists up to `limit` buckets of `requester` in `region` whose names start with `prefix`.
 
-    `after` says that only greater names are wanted. Empty texts restrict nothing.
+    Only names greater than `after` are returned. An empty string disables the respective filter.
 
     Raises:
-        AccessDenied: anonymous requesters own nothing, others may not.
+        AccessDenied: The requester is anonymous or lacks permission.
     """
     authorize_account(requester, LIST_BUCKETS, known=known)
     if region not in ("", gateway.settings.region):
@@ -332,7 +333,7 @@ async def list_buckets(
 
 
 async def every_bucket(gateway: Gateway) -> AsyncIterator[BucketInfo]:
-    """All buckets, by name."""
+    """Yields all buckets, ordered by name."""
     start = b""
     while True:
         with gateway.index.snapshot() as snapshot:

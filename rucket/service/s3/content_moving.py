@@ -1,8 +1,8 @@
-"""Moves the bytes of a version to another storage class, and those of any row to another blob.
+"""Moves a version's data to another storage class, and copies extents to new blobs.
 
-Blobs are copied as they are, encrypted or not, and verified while they are read; then one command
-has the version read from the copies, and the old blobs are given up. Large versions take several
-such commands. Open reads go on.
+Blobs are copied as stored, without decryption, and are verified as they are read. A command then
+points the version at the copies and releases the old blobs. A large version takes several commands.
+Reads in progress are not affected.
 """
 
 from __future__ import annotations
@@ -29,7 +29,9 @@ if TYPE_CHECKING:
     from rucket.service.gateway import Gateway
 
 UNNAMED_S_MAX: Final = 10 * 60.0
-"""A blob that no row names for much longer is taken for an orphan (`rucket.jobs.garbage`)."""
+"""Copies are committed at this interval, before they could look like orphans
+(`rucket.jobs.garbage`).
+"""
 
 _PIECE_SIZE_BYTES: Final = 1024 * 1024
 
@@ -37,11 +39,11 @@ _PIECE_SIZE_BYTES: Final = 1024 * 1024
 async def move_to_class(
     gateway: Gateway, bucket: BucketInfo, key: str, version: VersionName, storage_class: str
 ) -> None:
-    """Gives a version another storage class. Durable when this returns.
+    """Moves a version to another storage class. Durable on return.
 
     Raises:
-        ConditionalRequestConflict: it has changed meanwhile, or is gone.
-        CorruptionError, DeviceError, StorageFullError: its bytes could not be read or written.
+        ConditionalRequestConflict: The version was changed or deleted concurrently.
+        CorruptionError, DeviceError, StorageFullError: The data could not be read or written.
     """
     place = bucket.bucket_id, key, version
     with gateway.readers.begin():
@@ -79,7 +81,9 @@ async def _commit(
     storage_class: str,
     unnamed: Sequence[Extent],
 ) -> None:
-    """Has the version read from where its bytes are now; `unnamed` are the new ones of these."""
+    """Commits the version's new content. `unnamed` lists the extents that are not yet
+    referenced.
+    """
     commit_id = new_commit_id(gateway)
     command = MoveContent(commit_id, *place, expected, content, storage_class)
     committed(await commit_new_blobs(gateway, command, Content(extents=tuple(unnamed))))
@@ -88,7 +92,9 @@ async def _commit(
 def _explain_missing(
     gateway: Gateway, place: tuple[int, str, VersionName], content: Content, error: Exception
 ) -> NoReturn:
-    """A blob is gone: with its version, or the version has lost it."""
+    """Raises a conflict if a missing blob was replaced or deleted, and a corruption error
+    otherwise.
+    """
     with gateway.index.snapshot() as snapshot:
         found = find_version(snapshot, *place)
     if found is None or found[1] != content:
@@ -102,12 +108,14 @@ async def copy_extent(
     storage_class: str,
     pause_after: Callable[[int], float] = lambda _: 0.0,
 ) -> Extent:
-    """A new blob with the bytes that an extent names, which no command names yet. After each piece
-    it pauses for as long as `pause_after` says of its bytes.
+    """Copies an extent into a new, uncommitted blob.
+
+    After each piece, the copy sleeps for the time that `pause_after` returns for the piece's size.
 
     Raises:
-        FileNotFoundError: there is no such blob any more.
-        CorruptionError, DeviceError, StorageFullError: it could not be read, or none be written.
+        FileNotFoundError: The source blob no longer exists.
+        CorruptionError, DeviceError, StorageFullError: The source could not be read, or the copy
+            could not be written.
     """
     begun_hlc = applied_hlc(gateway)
     copy = _ExtentCopy(gateway.blobs, extent, storage_class)
@@ -131,11 +139,10 @@ async def _give_up(gateway: Gateway, copy: _ExtentCopy, work: BlockingWork[int] 
 
 
 class _ExtentCopy:
-    """A blob that is being made of the bytes that an extent names. The calls block, and come one
-    after the other.
+    """Copies an extent into a new blob. Calls block and must not run concurrently.
 
     Attributes:
-        blob_id: once it is durable.
+        blob_id: The ID of the new blob, set once the blob is durable.
     """
 
     def __init__(self, blobs: Blobs, extent: Extent, storage_class: str) -> None:
@@ -148,7 +155,7 @@ class _ExtentCopy:
         self._copied_bytes = 0
 
     def step(self) -> int:
-        """Copies the next bytes; says how many. With the last of them, the blob is finished."""
+        """Copies the next piece and returns its size. The last piece also finishes the blob."""
         extent = self._extent
         if self._reader is None:
             self._reader = self._blobs.open(BlobId(extent.blob_id))
@@ -169,7 +176,7 @@ class _ExtentCopy:
             self._reader = None
 
     def discard(self) -> None:
-        """Leaves nothing behind."""
+        """Aborts the copy and removes any data written."""
         self._close()
         if self._writer is not None:
             self._writer.abort()

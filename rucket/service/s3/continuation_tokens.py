@@ -1,11 +1,11 @@
-"""Continuation tokens: where a listing goes on, as a text that clients hand back unread.
+"""Continuation tokens, which are opaque strings that encode where a listing resumes.
 
 ::
 
-    base64url( format_version u8 | check, 6 bytes | where to go on, UTF-8 )
+    base64url( format_version u8 | checksum, 6 bytes | resume position, UTF-8 )
 
-The check tells a token from other texts; it is no secret, since a token grants nothing that
-`start-after` doesn't.
+The checksum distinguishes tokens from arbitrary strings. It needs no secret, because a token grants
+nothing beyond `start-after`.
 """
 
 from __future__ import annotations
@@ -22,17 +22,17 @@ _HEADER_SIZE_BYTES = 1 + _CHECK_SIZE_BYTES
 
 
 def make_token(after: str) -> str:
-    """The token of a page that goes on after `after`."""
+    """Creates the token for the page that follows `after`."""
     payload = after.encode()
     token = bytes([_FORMAT_VERSION]) + _check(payload) + payload
     return base64.urlsafe_b64encode(token).decode().rstrip("=")
 
 
 def read_token(token: str) -> str:
-    """The position that `make_token` was given.
+    """Decodes the position from a token that `make_token` created.
 
     Raises:
-        InvalidArgument: it isn't a token, or not one of ours.
+        InvalidArgument: The token is malformed or was not created by Rucket.
     """
     padded = token + "=" * (-len(token) % 4)
     try:

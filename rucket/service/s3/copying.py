@@ -1,18 +1,20 @@
-"""Copies inside the store: CopyObject and UploadPartCopy.
+"""Server-side copies: CopyObject and UploadPartCopy.
 
-A copy shares the blobs of its source: no byte moves, and the source may go away afterwards. Until
-the copy is committed, though, the source's blobs are the source's alone; where it is replaced
-meanwhile, `apply` says so (`Conflicted`) and we look again. Inline bytes of a row are copied.
+A copy shares the blobs of its source, so no data moves, and the source can be deleted afterwards.
+Until the copy is committed, only the source references those blobs. If the source is replaced in
+the meantime, `apply` returns `Conflicted` and the copy is retried. Inline data is duplicated.
 
-Where the source is encrypted and the copy is not to be, or the other way round, the bytes are read,
-verified and written again; an encrypted part always is, since it is a stream of its own. So they
-are where the storage class of the copy is kept on other devices.
+The data is read, verified and rewritten in these cases:
 
-A copy is as if its bytes had been put at once: its entity tag is their MD5, unless its key hides
-that, its checksum covers all of them, and it has no parts. Of a
-source that was put at once these are known; the bytes of one that was uploaded in parts, or hides
-its MD5, are read, and verified. So are those of a copied part, unless they are a whole object that
-was put at once.
+- Exactly one of the source and the copy is encrypted.
+- The copy is an encrypted part, which needs its own stream.
+- The copy's storage class uses different devices.
+
+A copy behaves like a single-part upload. It has no parts, its checksum covers all data, and its
+ETag is the MD5 of the data unless the encryption method hides the MD5. These values are already
+known for a single-part source. A source that is multipart or hides its MD5 must be read and
+verified. The source of a copied part must be read too, unless the part is an entire single-part
+object.
 """
 
 from __future__ import annotations
@@ -61,11 +63,11 @@ if TYPE_CHECKING:
 COPY_ATTEMPTS_MAX = 5
 
 FindSource = Callable[["Snapshot"], tuple[ObjectMetadata, Content]]
-"""Finds the source, and raises S3Error if it isn't there or not for the requester."""
+"""Looks up the source. Raises S3Error if the source is missing or access is denied."""
 
 
 class ChecksumComputation(Protocol):
-    """Computes a checksum that is kept."""
+    """Computes a checksum that is stored with the object."""
 
     @property
     def algorithm(self) -> str:
@@ -73,11 +75,11 @@ class ChecksumComputation(Protocol):
         ...
 
     def update(self, data: bytes | bytearray | memoryview, /) -> None:
-        """Takes the next bytes."""
+        """Adds the next chunk of data."""
         ...
 
     def checksum(self) -> Checksum:
-        """The checksum of all bytes so far."""
+        """Returns the checksum of all data so far."""
         ...
 
 
@@ -86,12 +88,12 @@ NewChecksum = Callable[[], ChecksumComputation]
 
 @dataclass(frozen=True, slots=True)
 class CopyPlan:
-    """The target of a copy, once its source is known.
+    """Describes the destination of a copy, once the source is known.
 
     Attributes:
-        metadata: of the copy; fields that depend on the bytes are filled in here.
-        new_checksum: None keeps the source's, which covers all its bytes; otherwise they are read
-            for another.
+        metadata: The metadata of the copy. This module fills in the fields that depend on the data.
+        new_checksum: Computes a new checksum by reading the data. None keeps the source's
+            full-object checksum.
     """
 
     metadata: ObjectMetadata
@@ -100,10 +102,10 @@ class CopyPlan:
 
 @dataclass(frozen=True, slots=True)
 class PartPlan:
-    """The span of an object that is copied, and the part of an upload that it becomes.
+    """Describes the source range and the destination part of an UploadPartCopy.
 
     Attributes:
-        select: the span, once the source is known; raises S3Error to refuse.
+        select: Returns the range to copy, given the source. Raises S3Error to reject the request.
     """
 
     name: UploadName
@@ -121,15 +123,15 @@ async def copy_object(
     condition: WriteCondition,
     encryption: ObjectEncryption | None = None,
 ) -> StoredObject:
-    """Makes an object of the bytes of another. Durable when this returns.
+    """Creates an object from the data of another object. Durable on return.
 
-    `plan_copy` is called with the metadata of the source, maybe more than once; it raises S3Error
-    to refuse. Without `encryption`, of this request, the copy is encrypted as the server does.
+    `plan_copy` is called with the source's metadata, possibly more than once, and raises S3Error to
+    reject the request. If `encryption` is None, the server's default encryption applies.
 
     Raises:
-        S3Error: by `find_source`, `plan_copy`, or because of `condition`.
-        ConditionalRequestConflict: the source keeps changing.
-        CorruptionError: the bytes of the source had to be read and aren't what was written.
+        S3Error: Raised by `find_source` or `plan_copy`, or because `condition` failed.
+        ConditionalRequestConflict: The source changed during every attempt.
+        CorruptionError: The source had to be read and is corrupt.
     """
     reader = _SourceReader(gateway, encryption or gateway.encryption)
     with gateway.readers.begin():
@@ -176,7 +178,7 @@ class _Copied:
     """The content of a copy.
 
     Attributes:
-        ingested: the bytes, if they have been written again and aren't shared.
+        ingested: The rewritten data, or None if the copy shares the source's data.
     """
 
     metadata: ObjectMetadata
@@ -187,9 +189,10 @@ class _Copied:
 async def _copy_content(
     reader: _SourceReader, source: ObjectMetadata, content: Content, plan: CopyPlan
 ) -> _Copied | None:
-    """Shares the bytes of the source, or writes them again where the copy is to be encrypted and
-    the source isn't, or the other way round, or where its storage class is kept elsewhere. None if
-    the source has changed.
+    """Shares or rewrites the source's data. Returns None if the source has changed.
+
+    The data is rewritten if encryption is added or removed, or if the storage class uses other
+    devices.
     """
     gateway = reader.gateway
     computation = None if plan.new_checksum is None else plan.new_checksum()
@@ -234,7 +237,7 @@ async def _copy_content(
 
 
 def is_placed_for(blobs: Blobs, content: Content, storage_class: str) -> bool:
-    """Whether an object of a storage class may share all blobs of a content."""
+    """Returns whether an object of `storage_class` may share all blobs of `content`."""
     return all(
         blobs.is_placed_for(BlobId(extent.blob_id), storage_class) for extent in content.extents
     )
@@ -252,13 +255,13 @@ async def copy_part(
     plan: PartPlan,
     encryption: ObjectEncryption | None = None,
 ) -> StoredObject:
-    """Adds bytes of an object as a part, over the one that had its number.
+    """Copies a range of an object into a part, replacing any part with the same number.
 
     Raises:
-        NoSuchUpload: the upload has ended, or never was.
-        S3Error: by `find_source` or the plan.
-        ConditionalRequestConflict: the source keeps changing.
-        CorruptionError: the bytes of the source aren't what was written.
+        NoSuchUpload: The upload does not exist or has ended.
+        S3Error: Raised by `find_source` or the plan.
+        ConditionalRequestConflict: The source changed during every attempt.
+        CorruptionError: The source is corrupt.
     """
     reader = _SourceReader(gateway, encryption or gateway.encryption)
     with gateway.readers.begin():
@@ -296,9 +299,10 @@ async def _copy_part_content(
     plan: PartPlan,
     template: ObjectMetadata,
 ) -> tuple[Part, Content, Ingested | None] | None:
-    """Shares the bytes in blobs, or writes them again: parts have streams of their own where they
-    are encrypted, are never in a row, and are where their storage class is kept. None if the source
-    has changed.
+    """Shares or rewrites the data of a part. Returns None if the source has changed.
+
+    A part must have its own stream if encrypted, is never inline, and must be on the devices of its
+    storage class.
     """
     gateway, (source, content) = reader.gateway, found
     computation = plan.new_checksum()
@@ -330,7 +334,7 @@ async def _copy_part_content(
 
 
 def _described_already(source: ObjectMetadata, span: ByteSpan, algorithm: str) -> Part | None:
-    """The part that a whole object becomes whose entity tag is the MD5 of its bytes."""
+    """Reuses the source's ETag and checksum if the part is an entire single-part object."""
     is_whole = span == ByteSpan(0, source.size_bytes) and not source.parts
     checksum = source.checksum
     if is_whole and checksum is not None and checksum.algorithm == algorithm:
@@ -339,9 +343,7 @@ def _described_already(source: ObjectMetadata, span: ByteSpan, algorithm: str) -
 
 
 class _SourceReader:
-    """Reads sources, and notices when the same blob is missing twice, which no change of the source
-    explains.
-    """
+    """Reads copy sources. A blob that is missing twice is reported as corruption, not as a race."""
 
     def __init__(self, gateway: Gateway, encryption: ObjectEncryption) -> None:
         self.gateway = gateway
@@ -355,7 +357,9 @@ class _SourceReader:
         span: ByteSpan,
         hashers: Sequence[Hasher],
     ) -> bool:
-        """Feeds `hashers`; False if a blob was gone, so that the snapshot was old."""
+        """Feeds the data to `hashers`. Returns False if a blob is missing because the snapshot is
+        stale.
+        """
 
         def take(piece: Piece) -> None:
             for hasher in hashers:
@@ -377,7 +381,7 @@ class _SourceReader:
         span: ByteSpan,
         hashers: Sequence[Hasher],
     ) -> _SourcePayload | None:
-        """The bytes in `span`, to be written again; None if a blob was gone."""
+        """Opens the data in `span` for rewriting. Returns None if a blob is missing."""
         gateway = self.gateway
         opener = self.encryption.opener(source)
         try:
@@ -395,7 +399,7 @@ class _SourceReader:
 
 
 class _SourcePayload:
-    """Bytes of an object, as a body. Closes its source when its context ends."""
+    """Presents source data as a request body. Closes the source when the context exits."""
 
     def __init__(
         self, body: Piece | ContentStream, size_bytes: int, hashers: Sequence[Hasher]
@@ -413,15 +417,15 @@ class _SourcePayload:
             await self._body.aclose()
 
     async def read(self) -> Piece:
-        """The next piece, empty at the end."""
+        """Returns the next piece, or empty bytes at the end."""
         if isinstance(self._body, ContentStream):
             return await anext(self._body, b"")
         piece, self._body = self._body, b""
         return piece
 
     def hashers(self) -> Sequence[Hasher]:
-        """The hashers of the entity tag, and of the checksum that the copy needs."""
+        """Returns the hashers for the ETag and for the copy's checksum."""
         return self._hashers
 
     def verify(self) -> None:
-        """The bytes are ours, and were verified when they were read."""
+        """Does nothing, because stored data is verified as it is read."""

@@ -1,21 +1,17 @@
-"""Taking in a body: hashed and written as it comes, never held whole, durable when this returns.
+"""Ingests a request body by hashing and writing it as it arrives, without buffering all of it.
 
-::
+A small body is hashed and verified in memory. A body of a few KiB is then stored inline, and other
+small bodies go to `BlobBatcher`. A larger body is streamed to a blob. Each buffer is hashed,
+optionally encrypted, and written in worker threads while the next buffer is received. Any failure
+or cancellation aborts the blob.
 
-    gather ──ended, small──> in memory: hash, verify ──a few KiB──────────> Content.inline
-       │                                               └── else: `BlobBatcher` ──> Content.extents
-       └─ anything else ──> blob: hash, (encrypt and) write ┐ off the loop,
-              ^                                             │ while the next is gathered
-              └──── more ───────────────────────────────────┘
-              └──── ended ──> verify, finish (fsync)                      ──> Content.extents
-       failure, cancellation ──> abort
+Large buffers are hashed and written in parallel, because hashing needs a core while writing waits
+for the device. A blob is finished (synced) only after its data is verified, so it never has to be
+deleted from a device that may have failed in the meantime.
 
-Large buffers are hashed and written side by side: the one takes a core, the other waits for the
-device. A blob is finished only once its bytes are verified, so that it never has to be taken back
-from a device that may have failed meanwhile. At most two buffers are alive: one is being gathered,
-one is being processed; one after the other, and small, where other bodies take all the room
-(`rucket.service.upload_memory`). Knows no HTTP and no disk; a body is anything that satisfies
-`Payload`.
+At most two buffers exist per request. Under memory pressure, buffers are smaller and are processed
+sequentially (`rucket.service.upload_memory`). This module is independent of HTTP and disks, and
+accepts any `Payload`.
 """
 
 from __future__ import annotations
@@ -60,11 +56,11 @@ C = TypeVar("C", bound="Record")
 
 BUFFER_SIZE_BYTES = 1024 * 1024
 SMALL_SIZE_BYTES_MAX = UNCOUNTED_BYTES_MAX
-"""To hash so much takes as long as to have a thread do it."""
+"""Hashing this much takes as long as handing the work to a thread."""
 
 _LAST_BUFFER_SIZE_BYTES_MAX = BUFFER_SIZE_BYTES + BUFFER_SIZE_BYTES // 4
 _SIDE_BY_SIDE_BYTES_MIN = 256 * 1024
-"""To hash and to write this much take longer than two more hops off the loop."""
+"""Above this size, hashing and writing in parallel is worth two extra thread hops."""
 
 _MD5_SIZE_BYTES: Final = 16
 
@@ -74,67 +70,69 @@ _NOT_COMMITTED: Final = (
     MajorityLostError,
     OverloadedError,
 )
-"""The errors by which `Commits.commit` guarantees that the command has not reached any log."""
+"""The errors with which `Commits.commit` guarantees that the command has not reached any log."""
 
 _logger = logging.getLogger(__name__)
 
 
 class Hasher(Protocol):
-    """Sees every byte of a body, in order."""
+    """Receives every byte of a body, in order."""
 
     def update(self, data: bytes | bytearray | memoryview, /) -> None:
-        """Takes the next bytes."""
+        """Adds the next chunk of data."""
         ...
 
 
 class Digest(Hasher, Protocol):
-    """A hasher with a digest."""
+    """A hasher that produces a digest."""
 
     def digest(self) -> bytes:
-        """Of all bytes so far."""
+        """Returns the digest of all data so far."""
         ...
 
 
 class Payload(Protocol):
-    """A body: read once, to its end, where an empty piece is; then verified."""
+    """A body that is read once, until an empty piece marks the end, and is then verified."""
 
     @property
     def md5(self) -> Digest:
-        """One of `hashers`: that of the entity tag."""
+        """The hasher for the ETag, which is also included in `hashers`."""
         ...
 
     @property
     def size_bytes(self) -> int | None:
-        """How long it will be, where that is known."""
+        """The size of the body, if known in advance."""
         ...
 
     async def read(self) -> bytes | bytearray | memoryview:
-        """The next piece, empty at the end. The caller may keep it."""
+        """Returns the next piece, or empty bytes at the end. The caller may keep the piece."""
         ...
 
     def hashers(self) -> Sequence[Hasher]:
-        """The hashers, which have to see every byte once before `verify`."""
+        """Returns the hashers, which must receive every byte once before `verify` is called."""
         ...
 
     def verify(self) -> None:
-        """Raises S3Error if the bytes aren't those the sender meant."""
+        """Raises S3Error if the data does not match the sender's checksums."""
         ...
 
 
 class ChecksummedPayload(Payload, Protocol):
-    """A body with a checksum that is kept with its bytes."""
+    """A body with a checksum that is stored with the object."""
 
     def checksum(self) -> Checksum | None:
-        """The stored body, once it has been read and verified."""
+        """Returns the checksum to store. Call this after the body has been read and verified."""
         ...
 
 
 class Ingested(msgspec.Struct, frozen=True):
-    """A body that is durable, or will be once it is committed inline, and that no client sees yet.
+    """An ingested body that is not yet visible to clients.
+
+    Blob data is already durable. Inline data becomes durable with the commit.
 
     Attributes:
-        size_bytes: of the body, which is more in `content` where that is encrypted.
-        md5: of the body, 16 bytes.
+        size_bytes: The plaintext size. Encrypted `content` is larger.
+        md5: The 16-byte MD5 of the plaintext.
     """
 
     content: Content
@@ -150,18 +148,18 @@ async def ingest(
     may_be_inline: bool = True,
     sealer: StreamSealer | None = None,
 ) -> Ingested:
-    """Reads `payload` to its end, verifies it and stores its bytes.
+    """Reads, verifies and stores a whole body.
 
     Args:
-        payload: the body; not read before this is called.
-        storage_class: decides the device of its blob.
-        may_be_inline: whether a small body may ride in the command. Otherwise any body but an
-            empty one becomes a blob.
-        sealer: encrypts the stored bytes; an empty body isn't empty then.
+        payload: The body, which must not have been read yet.
+        storage_class: Determines the device of the blob.
+        may_be_inline: Whether a small body may be stored in the command. Otherwise, every non-empty
+            body becomes a blob.
+        sealer: Encrypts the stored data. An encrypted empty body still has stored bytes.
 
     Raises:
-        S3Error: the body broke off or isn't what the sender meant; nothing of it is left.
-        StorageFullError, DeviceError: it could not be written; nothing of it is left.
+        S3Error: The body is incomplete or fails verification. Nothing is left behind.
+        StorageFullError, DeviceError: The body could not be written. Nothing is left behind.
     """
     _check_size(gateway, payload.size_bytes or 0)
     buffer, is_last = await _gather(payload, payload.size_bytes, gateway.upload_memory)
@@ -189,13 +187,13 @@ async def ingest(
 
 
 def applied_hlc(gateway: Gateway) -> int:
-    """The timestamp of the newest command in the index. Read it before you create a blob."""
+    """Returns the timestamp of the newest applied command. Call this before creating a blob."""
     with gateway.index.snapshot() as snapshot:
         return applied_position(snapshot)[1]
 
 
 async def store_small_blob(gateway: Gateway, storage_class: str, data: Buffer) -> BlobId:
-    """Stores a new blob that is to be committed or discarded. See `BlobBatcher.store`."""
+    """Stores a new blob, which the caller must commit or discard. See `BlobBatcher.store`."""
     begun_hlc = applied_hlc(gateway)
     blob_id = await gateway.blob_batcher.store(storage_class, data)
     gateway.new_blobs.add(blob_id, begun_hlc)
@@ -203,14 +201,16 @@ async def store_small_blob(gateway: Gateway, storage_class: str, data: Buffer) -
 
 
 async def commit_new_blobs(gateway: Gateway, command: Record, content: Content) -> Record:
-    """Commits a command that references the new blobs in `content`, or has its bytes inline.
+    """Commits a command that references the new blobs in `content` or has inline data.
 
     If the commit certainly failed, the blobs are deleted. If the outcome is unknown, for example
-    because the request was cancelled, they are kept. The orphans job deletes them if necessary.
+    because the request was cancelled, the blobs are kept. The orphans job deletes them if
+    necessary.
 
     Raises:
-        CommitUnknownError: the command may or may not have been committed.
-        StorageFullError, DeviceUnavailableError, MajorityLostError, OverloadedError: it was not.
+        CommitUnknownError: The command may or may not have been committed.
+        StorageFullError, DeviceUnavailableError, MajorityLostError, OverloadedError: The command
+            was not committed.
     """
     if not content.extents:
         return await commit_to_bucket(gateway, command)
@@ -263,8 +263,10 @@ def _blob_ids(content: Content) -> list[BlobId]:
 
 
 async def _removed(removing: Awaitable[None]) -> None:
-    """Removes an unnamed blob. If its device refuses, it is an orphan, which maintenance finds; the
-    request gets its own answer all the same.
+    """Awaits the removal of an unreferenced blob, and only logs a failure.
+
+    The blob then becomes an orphan for maintenance to remove, and the request's result is
+    unaffected.
     """
     try:
         await removing
@@ -281,9 +283,10 @@ def _check_size(gateway: Gateway, size_bytes: int) -> None:
 async def _gather(
     payload: Payload, size_bytes_left: int | None, memory: UploadMemory
 ) -> tuple[bytearray, bool]:
-    """The next buffer, which `memory` has counted, and whether the body ends with it.
+    """Receives the next buffer and charges it to `memory`. Also returns whether the body has ended.
 
-    A last bit isn't left for a buffer of its own: it would cost another hop.
+    A short remainder is appended to this buffer, because a separate buffer would cost another
+    thread hop.
     """
     size_bytes_wanted = BUFFER_SIZE_BYTES
     if size_bytes_left is not None and size_bytes_left <= _LAST_BUFFER_SIZE_BYTES_MAX:
@@ -294,7 +297,7 @@ async def _gather(
     may_grow = memory.hold(0, size_bytes)
     try:
         while piece and size_bytes < size_bytes_wanted:
-            # Where nothing more is to come, it takes no room to see the end.
+            # If all data has arrived, reading the end marker needs no memory.
             if not may_grow and SMALL_SIZE_BYTES_MAX <= size_bytes != size_bytes_left:
                 break
             piece = await payload.read()
@@ -311,10 +314,10 @@ async def _gather(
 async def _ingest_blob(
     gateway: Gateway, payload: Payload, sink: _BlobSink, buffer: bytearray, *, is_last: bool
 ) -> tuple[BlobId, int]:
-    """The blob that the body has become, and its size."""
+    """Streams the body into a blob. Returns the blob ID and the body size."""
     memory = gateway.upload_memory
     size_bytes = 0
-    held = [len(buffer)]  # the sizes of the buffers that are alive
+    held = [len(buffer)]  # The sizes of the live buffers.
     works: list[BlockingWork[None]] = []
     try:
         while True:
@@ -349,7 +352,7 @@ async def _ingest_blob(
 def _begin(
     gateway: Gateway, sink: _BlobSink, buffer: bytearray, *, is_last: bool
 ) -> list[BlockingWork[None]]:
-    """Starts on a buffer; earlier ones are finished."""
+    """Starts processing a buffer. All earlier buffers must be finished."""
     tasks = gateway.tasks
     if len(buffer) < _SIDE_BY_SIDE_BYTES_MIN:
         return [BlockingWork(tasks, "write blob", sink.device, sink.take, buffer, is_last)]
@@ -378,13 +381,14 @@ async def _abort(
 
 
 class _BlobSink:
-    """The end of the pipe. Its calls block, and come one after the other; only `hash` and `write`
-    of the same buffer may come at once.
+    """Hashes and writes the buffers of a body.
+
+    Calls block and must not overlap, except for `hash` and `write` on the same buffer.
 
     Attributes:
-        blob_id: of the written blob, once it is durable.
-        device: whose threads the calls belong onto.
-        kept_size_bytes: how much was written.
+        blob_id: The ID of the blob, set once the blob is durable.
+        device: The device whose threads must run the calls.
+        kept_size_bytes: The number of bytes written.
     """
 
     __slots__ = (
@@ -415,7 +419,7 @@ class _BlobSink:
         self._writer: BlobWriter | None = None
 
     def take(self, data: bytearray, is_last: bool) -> None:  # noqa: FBT001 - a port calls it
-        """Hashes and writes `data`; with the last of it, finishes."""
+        """Hashes and writes `data`, and finishes the blob after the last buffer."""
         self.hash(data)
         self.write(data, is_last)
         if is_last:
@@ -444,7 +448,9 @@ class _BlobSink:
         self.blob_id = self._writer.finish()
 
     def _expected_size_bytes(self, size_bytes: int) -> int | None:
-        """The announced size, unless more bytes have come: that body will be refused."""
+        """Returns the expected stored size. A body that exceeds its announced size is rejected
+        later.
+        """
         announced = self._payload.size_bytes
         if announced is None:
             return None
@@ -452,7 +458,7 @@ class _BlobSink:
         return announced if self._sealer is None else self._sealer.sealed_size_bytes(announced)
 
     def discard(self) -> None:
-        """Leaves nothing behind, whether the blob was finished or failed half-way to it."""
+        """Removes the blob, whether it is finished or partial."""
         if self._writer is not None:
             self._writer.abort()
         if self.blob_id is not None:
@@ -460,12 +466,13 @@ class _BlobSink:
 
 
 def entity_tag(md5: bytes, encryption: bytes | None, random: Random) -> str:
-    """The entity tag of new bytes: for a body put at once their MD5, which clients compare. Under
-    SSE-KMS and SSE-C it is random, for an object and for each part. Source: S3 API Reference,
-    "Object", ETag.
+    """Returns the ETag of a new object or part.
+
+    The ETag is normally the MD5, which clients compare. With SSE-KMS and SSE-C, it is random.
+    Source: S3 API Reference, "Object", ETag.
 
     Args:
-        encryption: the record of their object; None for one that isn't encrypted.
-        random: for a tag that says nothing of them.
+        encryption: The object's encryption record, or None if the object is not encrypted.
+        random: The source of ETags that must reveal nothing about the data.
     """
     return random.token_bytes(_MD5_SIZE_BYTES).hex() if hides_content(encryption) else md5.hex()

@@ -1,8 +1,9 @@
-"""Lifecycle rules: which are about an object, and when they are due.
+"""Determines which lifecycle rules apply to an object and when their actions are due.
 
-A rule's days are over at the midnight after them. Noncurrent versions count from when they became
-so.
-Source: S3 User Guide, "Lifecycle configuration elements", "Understanding object expiration".
+A period in days is rounded up to the next midnight. For a noncurrent version, the period starts
+when the version became noncurrent.
+
+Source: S3 User Guide, "Lifecycle configuration elements" and "Understanding object expiration".
 """
 
 from __future__ import annotations
@@ -29,12 +30,13 @@ _VARIES = "varies_by_storage_class"
 
 @dataclass(frozen=True, slots=True)
 class RankedVersion:
-    """A version among the others of its key.
+    """A version and its position among the versions of its key.
 
     Attributes:
-        noncurrent_since_ms: when a newer one came; None for the newest.
-        newer_noncurrent_count: how many noncurrent versions are newer.
-        is_alone: whether the key has no other.
+        noncurrent_since_ms: The time at which a newer version was created. None for the newest
+            version.
+        newer_noncurrent_count: The number of newer noncurrent versions.
+        is_alone: Whether this is the only version of the key.
     """
 
     key: str
@@ -45,10 +47,10 @@ class RankedVersion:
 
 
 class BucketRules:
-    """The rules of a bucket that are enabled, and which of them are about a version.
+    """The enabled lifecycle rules of a bucket.
 
-    They are found by the beginnings of its key: with a rule for each of a thousand folders, it is
-    held against a few of them.
+    The rules are indexed by prefix, so a lookup examines only a few rules even if there are a
+    thousand.
     """
 
     def __init__(self, stored: StoredLifecycle) -> None:
@@ -60,7 +62,7 @@ class BucketRules:
         self._lengths = sorted({len(prefix) for prefix in self._by_prefix})
 
     def about(self, version: RankedVersion) -> list[LifecycleRule]:
-        """The rules that apply to a version."""
+        """Returns the rules that apply to a version."""
         return [
             rule
             for length in self._lengths
@@ -70,7 +72,7 @@ class BucketRules:
         ]
 
     def lets_change(self, rule: LifecycleRule, version: RankedVersion, storage_class: str) -> bool:
-        """Whether a version is large enough for its class to be changed by a rule."""
+        """Returns whether a version meets the minimum size for a transition by this rule."""
         if self._minimum_size is None or version.metadata.size_bytes >= _SMALL_SIZE_BYTES:
             return True
         if self._minimum_size == _VARIES and storage_class in ARCHIVE_CLASSES:
@@ -84,21 +86,23 @@ class BucketRules:
 
 @lru_cache(maxsize=64)
 def rules_of(stored: bytes) -> BucketRules:
-    """The rules of a bucket's configuration."""
+    """Parses a bucket's stored lifecycle configuration."""
     return BucketRules(decode_configuration(StoredLifecycle, stored))
 
 
 def due_ms(since_ms: int, days: int, day_ms: int = DAY_MS) -> int:
-    """When so many days are over: at the midnight after them. Days of other lengths have none, so
-    that a test knows how long one takes.
+    """Returns the time `days` after `since_ms`, rounded up to midnight.
+
+    A custom day length is not rounded, so that tests have predictable timing.
     """
     end_ms = since_ms + days * day_ms
     return end_ms if day_ms != DAY_MS else -(-end_ms // DAY_MS) * DAY_MS
 
 
 def expiration_of(bucket: BucketInfo, key: str, metadata: ObjectMetadata) -> tuple[int, str] | None:
-    """When a current version will expire, and by which rule; None if by none. Of several that are
-    due at once, it is the one with the longest prefix.
+    """Returns the expiration time and rule ID for a current version, or None if no rule applies.
+
+    If several rules are due at the same time, the rule with the longest prefix wins.
     """
     stored = bucket.configurations.get(LIFECYCLE)
     if stored is None:
@@ -117,7 +121,7 @@ def expiration_of(bucket: BucketInfo, key: str, metadata: ObjectMetadata) -> tup
 
 
 def abort_of(bucket: BucketInfo, key: str, initiated_ms: int) -> tuple[int, str] | None:
-    """When an incomplete upload will be ended, and by which rule; None if by none."""
+    """Returns the abort time and rule ID for an incomplete upload, or None if no rule applies."""
     stored = bucket.configurations.get(LIFECYCLE)
     if stored is None:
         return None
@@ -135,7 +139,7 @@ def abort_of(bucket: BucketInfo, key: str, initiated_ms: int) -> tuple[int, str]
 
 
 def _fits(rule: LifecycleRule, version: RankedVersion) -> bool:
-    """Whether a rule is about a version."""
+    """Returns whether a rule's filter matches a version."""
     if not is_below(rule, version.key):
         return False
     found = rule.filter
@@ -148,7 +152,7 @@ def _fits(rule: LifecycleRule, version: RankedVersion) -> bool:
 
 
 def _prefix(rule: LifecycleRule) -> str:
-    """The prefix of a rule, or the first part of it."""
+    """Returns the prefix under which a rule is indexed."""
     if rule.filter is None:
         return rule.prefix or ""
     both = rule.filter.and_
@@ -156,7 +160,7 @@ def _prefix(rule: LifecycleRule) -> str:
 
 
 def is_below(rule: LifecycleRule, key: str) -> bool:
-    """Whether a key has the prefix of a rule, wherever the rule has it."""
+    """Returns whether a key matches every prefix that a rule specifies."""
     found = rule.filter
     if found is None:
         return key.startswith(rule.prefix or "")
@@ -167,9 +171,7 @@ def is_below(rule: LifecycleRule, key: str) -> bool:
 
 
 def is_about_keys_alone(rule: LifecycleRule) -> bool:
-    """Whether nothing but its key decides if a rule is about an object: an upload has neither tags
-    nor a size yet.
-    """
+    """Returns whether a rule filters by key only. Incomplete uploads have no tags or size yet."""
     found = rule.filter
     return found is None or not any(
         part.tag or (part.object_size_greater_than, part.object_size_less_than) != (None, None)
@@ -181,7 +183,7 @@ def is_about_keys_alone(rule: LifecycleRule) -> bool:
 def _holds(
     found: LifecycleFilter | LifecycleAnd, tags: Sequence[Tag], metadata: ObjectMetadata
 ) -> bool:
-    """Whether a version has these tags, and a size in between; delete markers have neither."""
+    """Returns whether a version matches the tags and size range. Delete markers have neither."""
     least, most = found.object_size_greater_than, found.object_size_less_than
     if metadata.is_delete_marker:
         return not tags and least is None and most is None

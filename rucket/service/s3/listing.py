@@ -1,14 +1,14 @@
-"""Listing the objects of a bucket, by prefix and delimiter.
+"""Lists the objects of a bucket by prefix and delimiter.
 
-Keys that have the delimiter after the prefix are rolled up: they show as one common prefix, up to
-and including the delimiter. A page holds the first `limit` entries, keys and common prefixes
-together, that are greater than where it starts, in byte order.
+Keys that contain the delimiter after the prefix are rolled up into a common prefix, which ends with
+the delimiter. A page holds the first `limit` keys and common prefixes after its start position, in
+byte order.
 
-The cost of a page grows with its entries and not with the keys that it rolls up: where keys are
-rolled up, the index is asked for the first one of each common prefix alone. Rows are read in
-slices, each from a snapshot of its own, with a turn for others in between; a listing is as current
-as its slices. Source: S3 API, ListObjectsV2; "Organizing objects using prefixes" in the S3 User
-Guide.
+The cost of a page depends on its entries and not on the number of keys rolled up, because only the
+first key of each common prefix is read. Rows are read in slices with separate snapshots, and other
+requests can run in between. Each part of a listing is therefore as current as its slice.
+
+Source: S3 API, ListObjectsV2, and S3 User Guide, "Organizing objects using prefixes".
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ if TYPE_CHECKING:
     from rucket.ports.index import ReadSnapshot, Row
     from rucket.service.gateway import Gateway
 
-ROWS_PER_SNAPSHOT_MAX = 1001  # a page, and the row that says that there is more
+ROWS_PER_SNAPSHOT_MAX = 1001  # A full page, plus a row to detect truncation.
 _ROWS_TO_LEARN_FROM = 32
 _SLICE_GROWTH = 4
 
 
 ListedObject = tuple[str, "ObjectSummary"]
-"""The key of an object in a page, and its fields. A page has a thousand of them: a plain tuple is
-the cheapest thing to put them in.
+"""An object's key and summary. A page has up to 1,000 entries, so this is a plain tuple for
+speed.
 """
 
 
@@ -43,7 +43,7 @@ class ObjectPage:
     """A page of a listing.
 
     Attributes:
-        next_after: the last key or common prefix of this page, after which the next one starts;
+        next_after: The last key or common prefix of this page, after which the next page starts.
             None on the last page.
     """
 
@@ -53,7 +53,7 @@ class ObjectPage:
 
     @property
     def is_truncated(self) -> bool:
-        """Whether there is more."""
+        """Whether more entries follow."""
         return self.next_after is not None
 
 
@@ -62,10 +62,11 @@ class ListingQuery:
     """The parameters of a listing.
 
     Attributes:
-        prefix: of the keys; empty for all.
-        delimiter: the end of a common prefix; empty for none.
-        after: only keys and common prefixes greater than this one; empty for all.
-        limit: how many of both at most; 0 is an empty page that isn't truncated.
+        prefix: Only keys with this prefix are listed.
+        delimiter: The string that ends a common prefix. Empty disables grouping.
+        after: Only keys and common prefixes greater than this value are listed.
+        limit: Maximum number of keys and common prefixes. A limit of 0 returns an empty,
+            untruncated page.
     """
 
     bucket_id: int
@@ -76,7 +77,7 @@ class ListingQuery:
 
 
 async def list_objects(gateway: Gateway, query: ListingQuery) -> ObjectPage:
-    """A page of the objects of a bucket."""
+    """Returns a page of a bucket's objects."""
     scan = _PageScan(query)
     if query.limit == 0:
         return scan.page()
@@ -88,7 +89,7 @@ async def list_objects(gateway: Gateway, query: ListingQuery) -> ObjectPage:
 
 
 def _scan_some(scan: _PageScan, snapshot: ReadSnapshot) -> None:
-    """As much as one snapshot is held for."""
+    """Scans as many rows as a single snapshot may read."""
     row_count = 0
     while not scan.is_complete and row_count + scan.slice_size <= ROWS_PER_SNAPSHOT_MAX:
         row_count += scan.slice_size
@@ -97,10 +98,10 @@ def _scan_some(scan: _PageScan, snapshot: ReadSnapshot) -> None:
 
 @dataclass(slots=True)
 class _PageScan:
-    """A page in the making: the position of the scan, and the entries so far.
+    """The state of a scan that builds a page.
 
     Attributes:
-        position: the least row key that may hold something not seen yet.
+        position: The smallest row key that has not been scanned yet.
     """
 
     query: ListingQuery
@@ -134,7 +135,7 @@ class _PageScan:
             self.position = max(start, self._end_of_group(group) if group else after + b"\0")
 
     def read(self, snapshot: ReadSnapshot) -> list[Row]:
-        """The next slice."""
+        """Reads the next slice of rows."""
         if self._group_end is None or not self._skips:
             return snapshot.scan(Table.OBJECTS, self.position, self.stop, self.slice_size)
         return snapshot.scan_groups(
@@ -142,7 +143,7 @@ class _PageScan:
         )
 
     def take(self, rows: list[Row]) -> None:
-        """Looks at the rows of a slice that began at `position`."""
+        """Processes a slice of rows that starts at `position`."""
         was_whole_slice = len(rows) == self.slice_size
         object_count = len(self._objects)
         if self._group_end is None:
@@ -155,20 +156,21 @@ class _PageScan:
             self._is_truncated = self.is_complete = True
             return
         self.is_complete = not was_whole_slice
-        # Skipping costs a seek an entry, which pays where there is something to skip.
+        # Skipping costs a seek per entry, so it pays off only if most rows are rolled up.
         self._skips = (len(self._objects) - object_count) * 2 < len(rows)
         wanted = self.query.limit - self._count() + 1
         self.slice_size = min(self.slice_size * _SLICE_GROWTH, wanted, ROWS_PER_SNAPSHOT_MAX)
 
     def _take_objects(self, rows: list[Row]) -> bool:
-        """Every row is an entry. Says whether there was room for all."""
+        """Adds every row as an object. Returns whether all rows fit in the page."""
         room = self.query.limit - self._count()
         self._add_objects(rows[:room])
         return len(rows) <= room
 
     def _take_first_of_groups(self, rows: list[Row], group_end: GroupEnd) -> bool:
-        """Takes rows that are each the first of a common prefix, or an entry; where none is an
-        entry, as is usual, all of them at once. Returns whether there was room for all.
+        """Adds the rows of a skip scan. Returns whether all rows fit in the page.
+
+        In the common case, every row starts a common prefix, and all rows are added in bulk.
         """
         mark, offset = group_end.mark, group_end.offset
         taken = rows[: self.query.limit - self._count()]
@@ -185,7 +187,7 @@ class _PageScan:
         return len(taken) == len(rows)
 
     def _take_grouped(self, rows: list[Row]) -> bool:
-        """Rows may be rolled up. Says whether there was room for all."""
+        """Adds rows as objects or common prefixes. Returns whether all rows fit in the page."""
         row_number = 0
         while row_number < len(rows):
             if self._count() == self.query.limit:
@@ -205,7 +207,7 @@ class _PageScan:
         return True
 
     def page(self) -> ObjectPage:
-        """The page of entries so far."""
+        """Returns the page of entries collected so far."""
         next_after = self._last if self._is_truncated else None
         return ObjectPage(self._objects, self._common_prefixes, next_after)
 
@@ -213,13 +215,15 @@ class _PageScan:
         return len(self._objects) + len(self._common_prefixes)
 
     def _end_of_group(self, group: bytes) -> bytes:
-        """The least row key behind those that are rolled up in `group`."""
+        """Returns the smallest row key after all keys that are rolled up into `group`."""
         end = prefix_end(group)
         assert end is not None, "it ends in a delimiter, and those are text"
         return end
 
     def _group(self, row_key: bytes) -> bytes | None:
-        """How the row keys begin that `row_key` is rolled up with; None if it isn't rolled up."""
+        """Returns the common prefix of `row_key` as a row key prefix, or None if it is not rolled
+        up.
+        """
         return None if self._group_end is None else self._group_end.group(row_key)
 
     def _add_objects(self, rows: list[Row]) -> None:

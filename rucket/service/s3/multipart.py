@@ -1,15 +1,10 @@
-"""Multipart uploads: create, add parts, complete, abort.
+"""Creates, completes and aborts multipart uploads, and uploads their parts.
 
-::
+The final object references the blobs of its parts in order, so completion copies no data. The
+result of a completion is kept for a day, so that a repeated request gets the same response. An
+upload ID starts with a timestamp, so the uploads of a key sort by creation time.
 
-    CreateMultipartUpload ──> pending ── UploadPart* ──> pending
-                                 │── Complete ──> object; remembered for a day, so that the same
-                                 │                request gets the same answer
-                                 └── Abort ──> nothing
-
-The object's bytes are its parts' blobs, one after the other: completing copies nothing. An upload
-id begins with the time, so that ids of one key are in the order of their creation. Source: S3 API
-Reference, the pages of the operations; "Checking object integrity".
+Source: S3 API Reference, the page of each operation, and "Checking object integrity".
 """
 
 from __future__ import annotations
@@ -81,7 +76,7 @@ _TIME_MASK = (1 << 8 * _TIME_SIZE_BYTES) - 1
 
 @dataclass(frozen=True, slots=True)
 class UploadName:
-    """The name of an upload: its id counts only together with its bucket and key."""
+    """Identifies an upload. An upload ID is valid only together with its bucket and key."""
 
     bucket: BucketInfo
     key: str
@@ -90,11 +85,11 @@ class UploadName:
 
 @dataclass(frozen=True, slots=True)
 class RequestedPart:
-    """A part as a CompleteMultipartUpload request names it.
+    """A part as listed in a CompleteMultipartUpload request.
 
     Attributes:
-        etag: without quotes.
-        checksums: values by the names of their algorithms.
+        etag: The unquoted ETag.
+        checksums: Pairs of an algorithm name and a checksum value.
     """
 
     part_number: int
@@ -104,7 +99,7 @@ class RequestedPart:
 
 @dataclass(frozen=True, slots=True)
 class CompletedParts:
-    """The parts of an object, put together."""
+    """The part summaries, total size and ETag of an assembled object."""
 
     summaries: tuple[PartSummary, ...]
     size_bytes: int
@@ -112,16 +107,17 @@ class CompletedParts:
 
 
 CheckCompletion = Callable[[MultipartUpload, CompletedParts], "Checksum | None"]
-"""The check of a CompleteMultipartUpload request: returns the checksum of the object, and raises
-S3Error if that, or the size, isn't what the client sent.
+"""Validates a CompleteMultipartUpload request and returns the object's checksum.
+
+Raises S3Error if the checksum or the size differs from the value that the client sent.
 """
 
 
 def parse_upload_id(text: str) -> bytes:
-    """The upload id that a client was given as `text`.
+    """Parses an upload ID from a request.
 
     Raises:
-        NoSuchUpload: we never gave that one out.
+        NoSuchUpload: The ID is malformed.
     """
     try:
         upload_id = bytes.fromhex(text)
@@ -144,14 +140,14 @@ async def create_upload(
     """Starts an upload.
 
     Args:
-        bucket: the requester may do this in it.
-        template: the metadata of the object, as `rucket.service.s3.new_objects.new_metadata`.
-        initiator_id: canonical id of the requester.
-        checksum: algorithm and type that the client asks for.
-        encryption: of this request; None for the server's own.
+        bucket: The bucket, for which the caller has authorized the request.
+        template: The object's metadata, from `rucket.service.s3.new_objects.new_metadata`.
+        initiator_id: The canonical ID of the requester.
+        checksum: The checksum algorithm and type that the client requests.
+        encryption: The request's encryption, or None for the server default.
 
     Returns:
-        The upload id.
+        The upload ID.
     """
     time = (gateway.clock.wall_ms() & _TIME_MASK).to_bytes(_TIME_SIZE_BYTES, "big")
     upload_id = time + gateway.random.token_bytes(ID_SIZE_BYTES - _TIME_SIZE_BYTES)
@@ -177,10 +173,10 @@ async def create_upload(
 
 
 def pending_upload(snapshot: Snapshot, name: UploadName) -> MultipartUpload:
-    """An upload that can still be added to.
+    """Looks up an incomplete upload.
 
     Raises:
-        NoSuchUpload: it has ended, or never was.
+        NoSuchUpload: The upload does not exist or has ended.
     """
     upload = find_upload(snapshot, name.bucket.bucket_id, name.key, name.upload_id)
     if upload is None:
@@ -195,16 +191,16 @@ async def put_part(
     payload: ChecksummedPayload,
     encryption: ObjectEncryption | None = None,
 ) -> StoredObject:
-    """Adds a part, over the one that had its number. Durable when this returns.
+    """Uploads a part, replacing any part with the same number. Durable on return.
 
     Args:
-        payload: its bytes; not read before this is called.
-        encryption: of this request; None for the server's own.
+        payload: The body, which must not have been read yet.
+        encryption: The request's encryption, or None for the server default.
 
     Raises:
-        NoSuchUpload: it has ended, or never was.
-        S3Error: the body differs from its checksum or size.
-        OperatingError: it could not be written, or that isn't known (`CommitUnknownError`).
+        NoSuchUpload: The upload does not exist or has ended.
+        S3Error: The body does not match its checksum or size.
+        OperatingError: The write failed or has an unknown outcome (`CommitUnknownError`).
     """
     with gateway.index.snapshot() as snapshot:
         template = pending_upload(snapshot, name).template
@@ -226,7 +222,7 @@ async def put_part(
 def put_part_command(
     gateway: Gateway, name: UploadName, part_number: int, part: Part, content: Content
 ) -> PutPart:
-    """The command that adds a part."""
+    """Builds the command that adds a part."""
     return PutPart(
         commit_id=new_commit_id(gateway),
         bucket_id=name.bucket.bucket_id,
@@ -239,10 +235,10 @@ def put_part_command(
 
 
 async def abort_upload(gateway: Gateway, name: UploadName) -> None:
-    """Ends an upload and gives up its parts.
+    """Aborts an upload and releases its parts.
 
     Raises:
-        NoSuchUpload: it has ended, or never was.
+        NoSuchUpload: The upload does not exist or has ended.
     """
     command = AbortMultipartUpload(
         commit_id=new_commit_id(gateway),
@@ -260,17 +256,17 @@ async def complete_upload(
     condition: WriteCondition,
     check: CheckCompletion,
 ) -> StoredObject:
-    """Makes an object of the parts of an upload. Durable when this returns.
+    """Assembles an object from the parts of an upload. Durable on return.
 
-    The same request, repeated, gets the same answer, also while it is being carried out. Parts that
-    change between our look and the commit make us look again.
+    A repeated request gets the same response, even while the first request is still running. If
+    parts change between the read and the commit, the completion is retried.
 
     Raises:
-        NoSuchUpload: it has ended in another way, or never was.
-        InvalidPartOrder, InvalidPart, EntityTooSmall: of the list of parts.
-        NoSuchKey, PreconditionFailed: of the condition.
-        ConditionalRequestConflict: the parts keep changing.
-        S3Error: by `check`.
+        NoSuchUpload: The upload does not exist, was aborted, or was completed with other parts.
+        InvalidPartOrder, InvalidPart, EntityTooSmall: The part list is invalid.
+        NoSuchKey, PreconditionFailed: The condition failed.
+        ConditionalRequestConflict: The parts changed during every attempt.
+        S3Error: Raised by `check`.
     """
     parts_digest = _digest(requested)
     requested = _last_of_each_number(requested)
@@ -290,7 +286,7 @@ async def complete_upload(
         except InvalidPart:
             if gateway.index.read(partial(_is_pending, name)):
                 raise
-            continue  # it has ended meanwhile, and its parts with it
+            continue  # The upload has just ended, which removed its parts.
         parts = _put_together(requested, [part for part, _ in found])
         command = CompleteMultipartUpload(
             commit_id=new_commit_id(gateway),
@@ -361,10 +357,9 @@ def _completed_before(snapshot: Snapshot, name: UploadName, parts_digest: bytes)
 
 
 def _last_of_each_number(requested: Sequence[RequestedPart]) -> list[RequestedPart]:
-    """The parts in order.
+    """Validates the order of the parts and removes duplicates.
 
-    A client that sent a part twice may list it twice: the last one counts, as it does among the
-    parts themselves.
+    A client that uploaded a part twice may list it twice. As with the uploads, the last entry wins.
     """
     for part, following in itertools.pairwise(requested):
         if part.part_number > following.part_number:
@@ -378,7 +373,9 @@ async def _find_parts(
     requested: Sequence[RequestedPart],
     upload: MultipartUpload,
 ) -> list[tuple[Part, tuple[Extent, ...]]]:
-    """The parts asked for and their extents, in slices: `apply` checks that they're still those."""
+    """Reads the requested parts and their extents in slices. `apply` checks that they are
+    unchanged.
+    """
     found: list[tuple[Part, tuple[Extent, ...]]] = []
     for start in range(0, len(requested), _PARTS_PER_SNAPSHOT):
         if start:
@@ -421,12 +418,11 @@ def _find_part(
 
 
 def _is_checksum_right(part: Part, asked: RequestedPart, upload: MultipartUpload) -> bool:
-    """Whether the checksum of a part in the request, if it has one, is the computed one.
+    """Returns whether the request's checksum for a part, if any, matches the stored checksum.
 
     Raises:
-        InvalidRequest: the request has none, and the object's checksum is made of those of its
-            parts.
-        BadDigest: it has a checksum of another algorithm than the upload's.
+        InvalidRequest: The upload has a composite checksum, but the request has none for this part.
+        BadDigest: The request uses a different algorithm than the upload.
     """
     algorithm, own = upload.checksum_algorithm, part.checksum
     if not asked.checksums and upload.checksum_type == ChecksumType.COMPOSITE.value:
@@ -447,7 +443,9 @@ def _is_checksum_right(part: Part, asked: RequestedPart, upload: MultipartUpload
 
 
 def _put_together(requested: Sequence[RequestedPart], parts: Sequence[Part]) -> CompletedParts:
-    """Size and entity tag of the whole: the latter is the MD5 of the parts' tags, and how many."""
+    """Computes the total size and the ETag, which is the MD5 of the part ETags plus the part
+    count.
+    """
     md5 = hashlib.md5(b"".join(bytes.fromhex(part.etag) for part in parts), usedforsecurity=False)
     return CompletedParts(
         summaries=tuple(

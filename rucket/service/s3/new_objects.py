@@ -1,6 +1,7 @@
-"""The metadata of new objects: owner, ACL and locks. Source: S3 User Guide, "Controlling ownership
-of objects and disabling ACLs for your bucket", "Blocking public access", "Locking objects with
-Object Lock".
+"""Determines the owner, ACL and locks of new objects.
+
+Source: S3 User Guide, "Controlling ownership of objects and disabling ACLs for your bucket",
+"Blocking public access" and "Locking objects with Object Lock".
 """
 
 from __future__ import annotations
@@ -61,13 +62,13 @@ _YEAR_MS = 365 * _DAY_MS
 
 
 class RequestedAcl(msgspec.Struct, frozen=True):
-    """The ACL that a request asks for: a canned one, or grants; neither for none."""
+    """The ACL in a request, which is a canned ACL, a list of grants, or empty."""
 
     canned: str = ""
     grants: tuple[Grant, ...] = ()
 
     def __bool__(self) -> bool:
-        """Whether it asks for one."""
+        """Returns whether the request specifies an ACL."""
         return bool(self.canned or self.grants)
 
 
@@ -75,13 +76,13 @@ NO_ACL = RequestedAcl()
 
 
 class ObjectDescription(msgspec.Struct, frozen=True):
-    """The description of a new object in a request, besides the bytes.
+    """The properties that a request specifies for a new object, other than its data.
 
     Attributes:
-        retention: None for the bucket's default.
-        legal_hold: None where the request has none.
-        is_replica: whether it was made at another server, and is replicated here.
-        original: the id of the version that it is a replica of, if that is known.
+        retention: The retention, or None for the bucket's default.
+        legal_hold: The legal hold, or None if the request does not specify it.
+        is_replica: Whether the object is a replica from another server.
+        original: The version ID of the replica's original, if known.
     """
 
     content_headers: dict[str, str] = msgspec.field(default_factory=dict)
@@ -98,11 +99,14 @@ class ObjectDescription(msgspec.Struct, frozen=True):
 def new_metadata(
     gateway: Gateway, bucket: BucketInfo, requester: Requester, description: ObjectDescription
 ) -> ObjectMetadata:
-    """The metadata of an object yet to be: `apply` fills in version and stamp, others the rest.
+    """Builds the metadata of a new object.
+
+    `apply` later sets the version ID and timestamp, and the caller sets the fields that depend on
+    the data.
 
     Raises:
-        AccessControlListNotSupported, AccessDenied: the bucket takes no such ACL.
-        InvalidRequest: it doesn't lock its objects.
+        AccessControlListNotSupported, AccessDenied: The bucket does not allow the ACL.
+        InvalidRequest: The request has a lock, but the bucket does not have Object Lock.
     """
     owner_id, acl = requester.canonical_id, None
     retention, legal_hold = description.retention, description.legal_hold
@@ -127,12 +131,12 @@ def new_metadata(
 
 
 def tells_released_holds(gateway: Gateway) -> bool:
-    """Whether all nodes of the cluster know versions that say so."""
+    """Returns whether the cluster version records that a version has had a legal hold."""
     return gateway.index.read(cluster_version) >= TELLS_RELEASED_HOLDS
 
 
 def metadata_of(description: ObjectDescription, owner_id: str) -> ObjectMetadata:
-    """The metadata of a described object with this owner, without ACL and locks."""
+    """Builds an object's metadata from a description and an owner, without ACL and locks."""
     return ObjectMetadata(
         version_id=b"",
         hlc=0,
@@ -154,11 +158,11 @@ def _origin_of(description: ObjectDescription) -> ReplicationStatus:
 
 
 def make_acl(bucket: BucketInfo, owner_id: str, requested: RequestedAcl) -> bytes | None:
-    """The ACL that something of this owner gets, as it is stored; None for the usual one.
+    """Returns the stored form of a requested ACL, or None for the default ACL.
 
     Raises:
-        AccessControlListNotSupported: the bucket has none.
-        AccessDenied: it would be public, which the bucket prevents.
+        AccessControlListNotSupported: The bucket has ACLs disabled.
+        AccessDenied: The ACL is public, and the bucket blocks public ACLs.
     """
     if object_ownership(bucket) == OWNER_ENFORCED:
         if requested.canned == BUCKET_OWNER_FULL_CONTROL:
@@ -176,15 +180,15 @@ def make_acl(bucket: BucketInfo, owner_id: str, requested: RequestedAcl) -> byte
 def configurations_of_new_bucket(
     owner_id: str, acl: RequestedAcl, ownership: str, *, is_locked: bool, is_as_aws: bool
 ) -> dict[str, bytes]:
-    """The configurations of a new bucket, by name.
+    """Returns the initial configuration documents of a bucket, by name.
 
     Args:
-        ownership: the one that is asked for, if any.
-        is_locked: whether its versions can be locked.
-        is_as_aws: whether it has the defaults of new buckets at AWS.
+        ownership: The requested Object Ownership setting, if any.
+        is_locked: Whether to enable Object Lock.
+        is_as_aws: Whether to apply the AWS defaults for new buckets.
 
     Raises:
-        InvalidBucketAclWithObjectOwnership: the request disables ACLs, and has one.
+        InvalidBucketAclWithObjectOwnership: The request both disables ACLs and specifies an ACL.
     """
     found = {}
     if is_as_aws:
@@ -204,7 +208,9 @@ def configurations_of_new_bucket(
 
 
 def _owner_id(bucket: BucketInfo, requester: Requester, acl: RequestedAcl) -> str:
-    """The owner of a new object: the writer, unless the bucket's settings name its own."""
+    """Returns the owner of a new object, which is the writer unless Object Ownership overrides
+    that.
+    """
     ownership = object_ownership(bucket)
     if ownership == OWNER_ENFORCED:
         return bucket.owner_id
@@ -216,7 +222,7 @@ def _owner_id(bucket: BucketInfo, requester: Requester, acl: RequestedAcl) -> st
 def _retention(
     gateway: Gateway, bucket: BucketInfo, requested: Retention | None
 ) -> Retention | None:
-    """The retention of a new object: the one that is asked for, or else the bucket's."""
+    """Returns the requested retention of a new object, or else the bucket's default retention."""
     lock = find_configuration(bucket, OBJECT_LOCK, ObjectLockConfiguration)
     if requested is not None or lock is None or lock.rule is None:
         return requested

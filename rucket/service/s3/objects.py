@@ -1,4 +1,6 @@
-"""Objects: put, find, read, delete. Conditions on writes travel in the command; `apply` decides."""
+"""Writes, reads and deletes objects. Preconditions are sent in the command and checked by
+`apply`.
+"""
 
 from __future__ import annotations
 
@@ -46,11 +48,11 @@ UNCONDITIONAL_DELETE = DeleteCondition()
 
 
 class StoredObject(msgspec.Struct, frozen=True):
-    """An object that was made.
+    """The result of writing an object.
 
     Attributes:
-        version_id: None where its version has none.
-        metadata: of the object, where a lifecycle rule may ask for it.
+        version_id: The version ID, or None for a null version.
+        metadata: The object's metadata, set only if lifecycle rules may need it.
     """
 
     etag: str
@@ -62,11 +64,11 @@ class StoredObject(msgspec.Struct, frozen=True):
 
 
 class OpenObject(msgspec.Struct, frozen=True):
-    """An object that is being read.
+    """An object that is open for reading.
 
     Attributes:
-        span: of the wanted bytes; None if the body isn't wanted.
-        body: those bytes; empty without a span. The caller closes a stream.
+        span: The requested byte range, or None if only the metadata is needed.
+        body: The data in `span`, or empty bytes. The caller must close a stream.
     """
 
     metadata: ObjectMetadata
@@ -75,13 +77,13 @@ class OpenObject(msgspec.Struct, frozen=True):
 
 
 class Deletion(msgspec.Struct, frozen=True):
-    """An object to delete, and the condition.
+    """A request to delete an object.
 
     Attributes:
-        version: the one that goes for good; None for none.
-        bypasses_governance: whether the requester may remove versions locked in governance mode,
-            and asks for it.
-        requester_id: canonical id of the requester, who owns the delete marker that may be made.
+        version: The version to delete permanently, if any.
+        bypasses_governance: Whether the requester is allowed to bypass governance retention and has
+            asked to do so.
+        requester_id: The canonical ID of the requester, who owns any delete marker that is created.
     """
 
     key: str
@@ -96,8 +98,8 @@ class DeletedObject(msgspec.Struct, frozen=True):
     """The result of a deletion.
 
     Attributes:
-        version_id: of the version that is gone, or of the delete marker that was made; None in a
-            bucket without versions.
+        version_id: The ID of the deleted version or the new delete marker. None in an unversioned
+            bucket.
     """
 
     version_id: str | None = None
@@ -105,13 +107,14 @@ class DeletedObject(msgspec.Struct, frozen=True):
 
 
 Selection = Callable[[ObjectMetadata], ByteSpan | None]
-"""Chooses the bytes of an object that are wanted; None if only its metadata is. It raises S3Error
-to refuse.
+"""Selects the byte range to read, or returns None if only the metadata is needed.
+
+Raises S3Error to reject the request.
 """
 
 
 def modified_ms(metadata: ObjectMetadata) -> int:
-    """When the version was made, milliseconds since the Unix epoch."""
+    """Returns the creation time of a version in milliseconds since the Unix epoch."""
     return physical_ms_of(metadata.hlc)
 
 
@@ -124,19 +127,19 @@ async def put_object(
     condition: WriteCondition,
     encryption: ObjectEncryption | None = None,
 ) -> StoredObject:
-    """Makes a new current version of an object. Durable when this returns.
+    """Creates a new current version of an object. Durable on return.
 
     Args:
-        bucket: the requester may do this in it.
-        metadata: of `rucket.service.s3.new_objects`; fields that depend on the bytes are filled in
-            here.
-        payload: the bytes; not read before this is called.
-        encryption: of this request; None for the server's own.
+        bucket: The bucket, for which the caller has authorized the request.
+        metadata: Built by `rucket.service.s3.new_objects`. This function fills in the fields that
+            depend on the data.
+        payload: The body, which must not have been read yet.
+        encryption: The request's encryption, or None for the server default.
 
     Raises:
-        NoSuchBucket, NoSuchKey, PreconditionFailed: by `apply`; nothing happened.
-        S3Error: the body differs from its checksum or size; nothing happened.
-        OperatingError: it could not be written, or that isn't known (`CommitUnknownError`).
+        NoSuchBucket, NoSuchKey, PreconditionFailed: `apply` rejected the write.
+        S3Error: The body does not match its checksum or size. Nothing was stored.
+        OperatingError: The write failed or has an unknown outcome (`CommitUnknownError`).
     """
     record, sealer = (encryption or gateway.encryption).new_object(gateway.random)
     ingested = await ingest(gateway, payload, metadata.storage_class, sealer=sealer)
@@ -170,7 +173,7 @@ async def put_object(
     try:
         outcome = committed(await commit_new_blobs(gateway, command, ingested.content))
     except PreconditionFailed as error:
-        if is_known:  # maybe by the same replica, which was sent twice
+        if is_known:  # A duplicate of the same replica may have caused the failure.
             raise ConditionalRequestConflict from error
         raise
     return StoredObject(
@@ -190,7 +193,7 @@ def _newest_version(gateway: Gateway, bucket: BucketInfo, key: str) -> ObjectMet
 
 
 def _unless_changed(newest: ObjectMetadata | None) -> WriteCondition:
-    """The condition that the newest version is still this one, as far as entity tags tell."""
+    """Returns the condition that the newest version is unchanged, as far as its ETag shows."""
     if newest is None or newest.is_delete_marker:
         return WriteCondition(if_none_match=(ANY_ETAG,))
     return WriteCondition(if_match=(newest.etag,))
@@ -199,9 +202,7 @@ def _unless_changed(newest: ObjectMetadata | None) -> WriteCondition:
 def replica_there(
     gateway: Gateway, bucket: BucketInfo, key: str, origin: ReplicationStatus
 ) -> StoredObject | None:
-    """The newest version, if it is the replica that is being sent again because its arrival isn't
-    known.
-    """
+    """Returns the newest version if it is the same replica that the sender is now retrying."""
     return _stored_before(bucket, _newest_version(gateway, bucket, key), origin)
 
 
@@ -223,7 +224,7 @@ def _stored_before(
 def metadata_for_rules(
     bucket: BucketInfo, metadata: ObjectMetadata, hlc: int
 ) -> ObjectMetadata | None:
-    """The metadata of an object made at `hlc`, for lifecycle rules; None without rules."""
+    """Returns the metadata of an object created at `hlc`, or None without lifecycle rules."""
     if LIFECYCLE not in bucket.configurations:
         return None
     return msgspec.structs.replace(metadata, hlc=hlc)
@@ -235,23 +236,23 @@ async def open_object(
     select: Selection,
     encryption: ObjectEncryption | None = None,
 ) -> OpenObject:
-    """Finds an object and opens those of its bytes that `select` chooses.
+    """Looks up an object and opens the byte range that `select` chooses.
 
-    A blob that isn't there was removed after the snapshot had been taken: then another snapshot is
-    taken, which shows another version, or none. Where it names the same blob, bytes are lost.
+    A missing blob usually means that the object changed after the snapshot was taken, so the lookup
+    is retried. If the new snapshot references the same blob, the data is lost.
 
     Args:
-        find: finds the object, and raises if it isn't there or not for the requester; for
-            `IndexReader.read`.
-        select: called with the metadata of the object, maybe more than once.
-        encryption: of this request; None for the server's own.
+        find: Looks up the object for `IndexReader.read`. Raises if the object is missing or access
+            is denied.
+        select: Called with the object's metadata, possibly more than once.
+        encryption: The request's encryption, or None for the server default.
 
     Raises:
-        S3Error: by `find` or `select`.
-        InvalidObjectState: it is archived.
-        CorruptionError: the bytes aren't what was written.
-        DeviceError: they could not be read.
-        EncryptionKeyError: they can't be decrypted.
+        S3Error: Raised by `find` or `select`.
+        InvalidObjectState: The object is archived.
+        CorruptionError: The data is corrupt.
+        DeviceError: The data could not be read.
+        EncryptionKeyError: The data cannot be decrypted.
     """
     reading = gateway.readers.begin()
     try:
@@ -298,12 +299,14 @@ async def _open_object(
 
 
 async def delete_object(gateway: Gateway, bucket: BucketInfo, deletion: Deletion) -> DeletedObject:
-    """Deletes an object: a version for good, or the current one, which a delete marker hides where
-    the bucket has versions. Deleting a missing object succeeds.
+    """Deletes a specific version permanently, or deletes the current version.
+
+    In a versioned bucket, deleting the current version adds a delete marker. Deleting a missing
+    object succeeds.
 
     Raises:
-        NoSuchBucket, PreconditionFailed, AccessDenied: by `apply`; nothing happened.
-        NoSuchKey: there is no object, but the condition names one by its entity tag.
+        NoSuchBucket, PreconditionFailed, AccessDenied: `apply` rejected the delete.
+        NoSuchKey: The object is missing, but the condition requires an ETag.
     """
     command = DeleteObject(
         commit_id=new_commit_id(gateway, is_replicated=deletion.is_replicated),
@@ -335,11 +338,12 @@ async def delete_object(gateway: Gateway, bucket: BucketInfo, deletion: Deletion
 async def hide_as_elsewhere(
     gateway: Gateway, bucket: BucketInfo, deletion: Deletion
 ) -> DeletedObject:
-    """Hides an object as its original is hidden: once, however often that is asked for.
+    """Replicates a delete marker. Repeated requests add only a single marker.
 
     Raises:
-        ConditionalRequestConflict: it has changed meanwhile, maybe by the same request.
-        S3Error, OperatingError: as `delete_object`.
+        ConditionalRequestConflict: The object changed concurrently, possibly through a duplicate
+            request.
+        S3Error, OperatingError: See `delete_object`.
     """
     newest = _newest_version(gateway, bucket, deletion.key)
     if newest is not None and newest.is_delete_marker:
@@ -356,13 +360,13 @@ async def hide_as_elsewhere(
 async def delete_objects(
     gateway: Gateway, bucket: BucketInfo, deletions: Sequence[Deletion]
 ) -> list[DeletedObject | S3Error]:
-    """Deletes objects, several at a time, so that they share a sync of the log.
+    """Deletes objects concurrently, so that the deletes share WAL syncs.
 
     Returns:
-        For each deletion its result, or the error it was refused with.
+        The result or the S3 error of each deletion.
 
     Raises:
-        OperatingError: one of them could not be committed; others may have been.
+        OperatingError: A deletion could not be committed. Other deletions may have succeeded.
     """
     results: list[DeletedObject | S3Error] = []
     for start in range(0, len(deletions), DELETES_IN_FLIGHT_MAX):

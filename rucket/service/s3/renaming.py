@@ -1,8 +1,8 @@
-"""RenameObject: an object gets another key, and not a byte of it moves.
+"""RenameObject, which changes an object's key without moving any data.
 
-Permissions and conditions are judged by a snapshot; the command names the objects that were seen
-there, and `apply` has the gateway look again where they aren't there any more. A request that comes
-again with the same token is the same command, which happens once.
+Permissions and conditions are checked against a snapshot. The command identifies the objects in
+that snapshot, and the gateway retries if `apply` finds that they have changed. A repeated request
+with the same token produces the same commit ID, so it executes only once.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ ATTEMPTS_MAX = 5
 
 
 class Renaming(NamedTuple):
-    """The objects of an allowed renaming, as a snapshot shows them.
+    """The objects involved in an authorized rename, as of a snapshot.
 
     Attributes:
-        source: None if it may have been renamed already.
+        source: The source object, or None if it may already have been renamed.
     """
 
     bucket: BucketInfo
@@ -41,24 +41,25 @@ class Renaming(NamedTuple):
 
 
 Look = Callable[["Snapshot", bool], Renaming]
-"""Finds both objects, and raises S3Error if this may not happen. The flag says that the source may
-be missing, where the same request may have been carried out before.
+"""Looks up both objects, and raises S3Error if the rename is not allowed.
+
+The flag permits a missing source, because the same request may already have succeeded.
 """
 
 
 async def rename_object(
     gateway: Gateway, look: Look, source_key: str, key: str, token: str
 ) -> None:
-    """Renames an object. Durable when this returns.
+    """Renames an object. Durable on return.
 
     Args:
-        key: the one to be.
-        token: of the request, the same when it is sent again; empty for none.
+        key: The new key.
+        token: The request's idempotency token, or an empty string.
 
     Raises:
-        S3Error: by `look`.
-        InvalidBucketState: the bucket has versions, or had some.
-        ConditionalRequestConflict: the objects keep changing.
+        S3Error: Raised by `look`.
+        InvalidBucketState: The bucket has or has had versioning.
+        ConditionalRequestConflict: The objects changed during every attempt.
     """
     for attempt in range(ATTEMPTS_MAX):
         is_repeatable = bool(token) and attempt == 0
@@ -69,7 +70,7 @@ async def rename_object(
                 "and delete the old one.",
                 BucketName=bucket.name,
             )
-        # Where the same request has been carried out, the object has the new key already.
+        # If the same request has already succeeded, the object is at the new key.
         renamed = source or replaced
         assert renamed is not None, "what isn't there was refused"
         name = name_of(renamed)

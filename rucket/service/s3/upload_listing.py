@@ -1,9 +1,10 @@
-"""Listing the parts of an upload, and the uploads that are pending in a bucket.
+"""Lists the parts of an upload, and the incomplete uploads of a bucket.
 
-Uploads are in the order of their keys, and those of one key in the order of their creation. Keys
-that have the delimiter after the prefix are rolled up into a common prefix, and the scan goes on
-behind the last of them. Rows are read in slices, each from a snapshot of its own. Source: S3 API
-Reference, ListParts and ListMultipartUploads.
+Uploads are ordered by key and then by creation time. Keys that contain the delimiter after the
+prefix are rolled up into a common prefix, and the scan skips past them. Rows are read in slices
+with separate snapshots.
+
+Source: S3 API Reference, ListParts and ListMultipartUploads.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ _ORDERED_END_SIZE_BYTES = len(ordered(""))
 
 @dataclass(frozen=True, slots=True)
 class PartPage:
-    """Some parts of an upload, by number."""
+    """A page of an upload's parts, ordered by part number."""
 
     parts: list[tuple[int, Part]]
     is_truncated: bool
@@ -49,11 +50,12 @@ class UploadQuery:
     """The parameters of a listing.
 
     Attributes:
-        prefix: of the keys; empty for all.
-        delimiter: the end of a common prefix; empty for none.
-        key_marker: only keys and common prefixes greater than this one; empty for all.
-        upload_id_marker: with a key marker, also uploads of that key greater than this one.
-        limit: how many uploads and common prefixes at most.
+        prefix: Only keys with this prefix are listed.
+        delimiter: The string that ends a common prefix. Empty disables grouping.
+        key_marker: Only keys and common prefixes greater than this value are listed.
+        upload_id_marker: Also lists the uploads of `key_marker` whose IDs are greater than this
+            value.
+        limit: Maximum number of uploads and common prefixes.
     """
 
     bucket_id: int
@@ -74,7 +76,7 @@ class ListedUpload:
 
 @dataclass(frozen=True, slots=True)
 class UploadPage:
-    """A page of a listing; the markers of the next one are empty on the last page."""
+    """A page of uploads. The next markers are empty on the last page."""
 
     uploads: list[ListedUpload]
     common_prefixes: list[str]
@@ -86,10 +88,10 @@ class UploadPage:
 def list_parts(
     snapshot: Snapshot, name: UploadName, *, after: int, limit: int
 ) -> tuple[MultipartUpload, PartPage]:
-    """The upload and its first `limit` parts with greater numbers than `after`.
+    """Returns an upload and up to `limit` of its parts with numbers greater than `after`.
 
     Raises:
-        NoSuchUpload: it has ended, or never was.
+        NoSuchUpload: The upload does not exist or has ended.
     """
     upload = pending_upload(snapshot, name)
     if limit == 0 or after >= PART_NUMBER_MAX:
@@ -101,7 +103,7 @@ def list_parts(
 
 
 async def list_uploads(gateway: Gateway, query: UploadQuery) -> UploadPage:
-    """A page of the pending uploads of a bucket."""
+    """Returns a page of a bucket's incomplete uploads."""
     scan = _UploadScan(query)
     while not scan.is_complete:
         await look(gateway, scan.look_on)
@@ -110,7 +112,7 @@ async def list_uploads(gateway: Gateway, query: UploadQuery) -> UploadPage:
 
 
 class _UploadScan:
-    """A page in the making: the position of the scan, and the uploads so far."""
+    """The state of a scan that builds a page of uploads."""
 
     def __init__(self, query: UploadQuery) -> None:
         self._query = query
@@ -128,14 +130,14 @@ class _UploadScan:
             self.slice_size = min(self.slice_size, _ROWS_PER_SLICE_WITH_DELIMITER)
 
     def look_on(self, snapshot: Snapshot) -> None:
-        """Takes the next slice."""
+        """Reads and processes the next slice of rows."""
         self.take(snapshot.scan(Table.UPLOADS, self.position, self.stop, self.slice_size))
 
     def take(self, rows: list[Row]) -> None:
-        """Looks at the rows of a slice that began at `position`."""
+        """Processes a slice of rows that starts at `position`."""
         self.is_complete = len(rows) < self.slice_size
         for row_key, value in rows:
-            if row_key < self.position:  # rolled up
+            if row_key < self.position:  # Already covered by a common prefix.
                 continue
             if len(self._uploads) + len(self._common_prefixes) == self._query.limit:
                 self.is_complete = self._is_truncated = True
@@ -152,7 +154,7 @@ class _UploadScan:
                 self.position = self._end_of_keys_beginning_with(group)
 
     def page(self) -> UploadPage:
-        """The page of uploads so far."""
+        """Returns the page of uploads collected so far."""
         next_key, next_upload_id = self._next if self._is_truncated else ("", b"")
         return UploadPage(
             self._uploads, self._common_prefixes, self._is_truncated, next_key, next_upload_id
@@ -171,7 +173,7 @@ class _UploadScan:
         return upload_row_key(self._query.bucket_id, marker, upload_id) + b"\0"
 
     def _group(self, key: str) -> str | None:
-        """The common prefix that a key is rolled up into."""
+        """Returns the common prefix of a key, or None if the key is not rolled up."""
         delimiter, prefix = self._query.delimiter, self._query.prefix
         if not delimiter or not key.startswith(prefix):
             return None

@@ -1,9 +1,10 @@
-"""Listing the versions in a bucket: of each key the newest first, delete markers among them.
+"""Lists the versions and delete markers of a bucket, newest first for each key.
 
-Current versions and all others lie in two tables, both in the order of their keys: a page is made
-of both, row by row. Keys that have the delimiter after the prefix are rolled up as in other
-listings, and the scan goes on behind the last of them. Source: S3 API Reference,
-ListObjectVersions.
+Current and noncurrent versions are stored in two tables that are both ordered by key, so a page is
+a merge of two scans. As in other listings, keys that contain the delimiter after the prefix are
+rolled up and skipped.
+
+Source: S3 API Reference, ListObjectVersions.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ _ROWS_PER_SLICE_WITH_DELIMITER = 32
 _KEY_START = len(bucket_prefix(0))
 _END = ordered("")
 BEFORE_ALL = VersionName(2**64 - 1, b"")
-"""As a marker: newer than every version of a key."""
+"""A version marker that is newer than every version of a key."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,11 +45,11 @@ class VersionQuery:
     """The parameters of a listing.
 
     Attributes:
-        prefix: of the keys; empty for all.
-        delimiter: the end of a common prefix; empty for none.
-        key_marker: only keys and common prefixes greater than this one; empty for all.
-        version_marker: with a key marker, also the versions of that key that are older than this.
-        limit: how many versions and common prefixes at most.
+        prefix: Only keys with this prefix are listed.
+        delimiter: The string that ends a common prefix. Empty disables grouping.
+        key_marker: Only keys and common prefixes greater than this value are listed.
+        version_marker: Also lists the versions of `key_marker` that are older than this version.
+        limit: Maximum number of versions and common prefixes.
     """
 
     bucket_id: int
@@ -60,7 +61,7 @@ class VersionQuery:
 
 
 class ListedVersion(NamedTuple):
-    """A version, or a delete marker."""
+    """A version or delete marker in a listing."""
 
     key: str
     metadata: ObjectMetadata
@@ -72,8 +73,8 @@ class VersionPage:
     """A page of a listing.
 
     Attributes:
-        entries: versions and, as texts, common prefixes, in order.
-        is_truncated: whether there is more, after the last entry.
+        entries: The versions and common prefixes (as strings), in order.
+        is_truncated: Whether more entries follow.
     """
 
     entries: list[ListedVersion | str] = field(default_factory=list)
@@ -81,7 +82,7 @@ class VersionPage:
 
 
 async def list_versions(gateway: Gateway, query: VersionQuery) -> VersionPage:
-    """A page of the versions of a bucket."""
+    """Returns a page of a bucket's versions."""
     page = VersionPage()
     if query.limit == 0:
         return page
@@ -94,10 +95,10 @@ async def list_versions(gateway: Gateway, query: VersionQuery) -> VersionPage:
 
 
 class _Scan:
-    """A page in the making.
+    """The state of a scan that builds a page of versions.
 
     Attributes:
-        is_complete: whether the page is full, or there is nothing left.
+        is_complete: Whether the page is full or no rows remain.
     """
 
     def __init__(self, query: VersionQuery, page: VersionPage) -> None:
@@ -105,12 +106,12 @@ class _Scan:
         self._page = page
         self._prefix = query.prefix.encode()
         self._delimiter = query.delimiter.encode()
-        self._last_key: bytes | None = None  # of the newest version that was seen
-        self._seen: bytes | None = None  # row key of the last one on the page before
+        self._last_key: bytes | None = None  # The last key whose newest version has been seen.
+        self._seen: bytes | None = None  # The row key of the previous page's last version.
         self.is_complete = False
         bucket = bucket_prefix(query.bucket_id)
         marker = query.key_marker.encode()
-        self._current = bucket + self._prefix  # the least row key of OBJECTS not seen yet
+        self._current = bucket + self._prefix  # The next unscanned row key in OBJECTS.
         self._others = bucket + _escaped(self._prefix)
         if marker:
             group = self._group(marker)
@@ -128,7 +129,7 @@ class _Scan:
                 self._others = max(self._others, self._seen + b"\0")
 
     def look_on(self, snapshot: Snapshot) -> None:
-        """Takes some rows."""
+        """Reads and merges the next slice of both tables."""
         if self._seen is not None:
             self._go_on_behind(snapshot, self._seen)
             self._seen = None
@@ -137,7 +138,7 @@ class _Scan:
         others_stop = prefix_end(bucket_prefix(self._query.bucket_id) + _escaped(self._prefix))
         current = snapshot.scan(Table.OBJECTS, self._current, stop, limit)
         others = snapshot.scan(Table.OBJECT_VERSIONS, self._others, others_stop, limit)
-        # Behind the end of a slice that is full, the other table may have rows that come first.
+        # Stop at the end of a full slice, because that table may have more rows that sort first.
         ends = [
             key
             for key, is_full in (
@@ -158,8 +159,10 @@ class _Scan:
         self.is_complete = end is None
 
     def _go_on_behind(self, snapshot: Snapshot, seen: bytes) -> None:
-        """Passes over the current version of the marker's key if it was on the page before. Where a
-        client has removed that version since, an older one is current now.
+        """Skips the current version of the marker's key if the previous page included it.
+
+        If a client has since deleted that version, an older version is now current and must be
+        listed.
         """
         query = self._query
         newest = find_version(snapshot, query.bucket_id, query.key_marker, None)
@@ -171,7 +174,7 @@ class _Scan:
             self._current = max(self._current, behind)
 
     def _take(self, key: bytes, row_key: bytes, value: bytes, *, is_other: bool) -> bool:
-        """Adds a version; says whether the next row may follow."""
+        """Adds a row to the page. Returns whether to continue with the next row."""
         page = self._page
         if len(page.entries) == self._query.limit:
             page.is_truncated = self.is_complete = True
@@ -192,7 +195,7 @@ class _Scan:
         return True
 
     def _group(self, key: bytes) -> bytes | None:
-        """The common prefix that a key is rolled up in; None if it isn't."""
+        """Returns the common prefix of a key, or None if the key is not rolled up."""
         if not self._delimiter or not key.startswith(self._prefix):
             return None
         found = key.find(self._delimiter, len(self._prefix))
@@ -208,7 +211,7 @@ class _Scan:
 
 
 def _escaped(text: bytes) -> bytes:
-    """How keys that begin with `text` begin in the rows of OBJECT_VERSIONS."""
+    """Encodes an object key prefix as it appears in OBJECT_VERSIONS row keys."""
     return ordered(text.decode())[: -len(_END)]
 
 

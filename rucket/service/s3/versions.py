@@ -1,7 +1,7 @@
-"""Versions of objects: finds, changes and deletes them.
+"""Looks up and modifies object versions.
 
-Commands name the versioning of their bucket as the gateway saw it. Where that has changed on the
-way, `commit_to_bucket` looks again, so that no client has to send its bytes twice.
+Commands carry the bucket's versioning state as the gateway saw it. If that state has changed,
+`commit_to_bucket` retries the command, so that the client need not upload its data again.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ _ABOUT_NEWEST_VERSION = frozenset(
     f"s3:{name}"
     for name in "DeleteObjectTagging GetObjectTagging PutObjectAcl PutObjectTagging".split()
 )
-"""Actions on the newest version even if that is a delete marker, which refuses them all."""
+"""Actions that target the newest version even if it is a delete marker, which rejects them."""
 
 _WITH_VERSIONING = (PutObject, CompleteMultipartUpload, DeleteObject)
 
@@ -51,12 +51,13 @@ _WITH_VERSIONING = (PutObject, CompleteMultipartUpload, DeleteObject)
 def accessible_metadata(
     snapshot: Snapshot, access: Access, bucket: BucketInfo, version: VersionName | None
 ) -> ObjectMetadata:
-    """The version of an object that a request is about; None is the current one.
+    """Looks up and authorizes the requested version. A `version` of None means the current version.
 
     Raises:
-        NoSuchKey, NoSuchVersion: it isn't there.
-        MethodNotAllowed: it is a delete marker.
-        AccessDenied: the requester may not do this, or not even know that it isn't there.
+        NoSuchKey, NoSuchVersion: The object or version does not exist.
+        MethodNotAllowed: The version is a delete marker.
+        AccessDenied: The request is not allowed, or the requester may not learn that the object is
+            missing.
     """
     if version is None:
         metadata = find_object(snapshot, bucket.bucket_id, access.key or "")
@@ -69,7 +70,7 @@ def accessible_metadata(
 def accessible_object(
     snapshot: Snapshot, access: Access, bucket: BucketInfo, version: VersionName | None
 ) -> tuple[ObjectMetadata, Content]:
-    """The same, and where its bytes are."""
+    """Like `accessible_metadata`, but also returns the content."""
     if version is None:
         found = find_object_with_content(snapshot, bucket.bucket_id, access.key or "")
     else:
@@ -112,7 +113,7 @@ def _is_delete_marker(marker: ObjectMetadata) -> MethodNotAllowed:
 
 
 async def commit_to_bucket(gateway: Gateway, command: Record) -> Record:
-    """The outcome of a command, repeated where the versioning of its bucket has changed."""
+    """Commits a command, retrying if the bucket's versioning state has changed."""
     outcome = await gateway.commits.commit(command)
     for _ in range(ATTEMPTS_MAX):
         if not isinstance(outcome, Conflicted) or not isinstance(command, _WITH_VERSIONING):
@@ -133,7 +134,7 @@ async def commit_to_bucket(gateway: Gateway, command: Record) -> Record:
 
 
 def written_version_id(outcome: Committed) -> str | None:
-    """The version id in the answer on a new version; None where it has no id."""
+    """Returns the version ID to report for a new version, or None for a null version."""
     if outcome.is_null_version:
         return None
     return format_version_id(outcome.hlc, outcome.version_id, is_null_version=False)
@@ -149,12 +150,14 @@ async def change_object(
     bypasses_governance: bool = False,
     is_replicated: bool = True,
 ) -> Committed:
-    """Changes tags, ACL, retention or legal hold of a version, or restores it; None is the current
-    one. Durable when this returns.
+    """Changes the tags, ACL, retention or legal hold of a version, or restores it from the archive.
+
+    A `version` of None means the current version. The change is durable on return.
 
     Raises:
-        InvalidObjectState, RestoreAlreadyInProgress: it isn't archived, or is being restored.
-        NoSuchKey, NoSuchVersion, AccessDenied, MethodNotAllowed: by `apply`; nothing happened.
+        InvalidObjectState, RestoreAlreadyInProgress: The version is not archived, or is already
+            being restored.
+        NoSuchKey, NoSuchVersion, AccessDenied, MethodNotAllowed: `apply` rejected the change.
     """
     command = ChangeObject(
         commit_id=new_commit_id(gateway, is_replicated=is_replicated),

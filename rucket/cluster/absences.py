@@ -1,14 +1,13 @@
-"""Nodes that are out: away for so long that the other nodes make their replicas. Pure.
+"""Decides when a node that is down is marked out, so that other nodes rebuild its data. No I/O.
 
-::
+A node is marked out after being down for `out_after_s`. The cluster keeps waiting if the node's
+whole zone is down, if maintenance was announced, or if the other nodes lack free space. The node is
+marked in again when it returns, when maintenance is announced, or when the other nodes fill up.
 
-    away ── for `out_after_s` ──> out: others make the copies and fragments it has
-      └── its whole zone is away, maintenance is announced, or others lack room: it is waited for
-    out ── is back, maintenance is announced, or the others run full ──> counts again
+Every node tracks the downtimes, so that a new leader does not restart the timers. The leader
+commits each decision as a command, because all nodes must use the same placement.
 
-Every node watches, so that the next leader doesn't begin anew; the leader decides, by a
-command, since all have to place blobs alike. Source: Ceph's ``mon_osd_down_out_interval`` and
-``mon_osd_down_out_subtree_limit``.
+Source: Ceph's ``mon_osd_down_out_interval`` and ``mon_osd_down_out_subtree_limit``.
 """
 
 from __future__ import annotations
@@ -25,16 +24,16 @@ if TYPE_CHECKING:
     from rucket.ports.cluster import NodeReport
 
 FILL_MARGIN: Final = 0.05
-"""So far below its bound the others' fill level has to be before a node is taken for out: what is
-made of it then doesn't reach the bound at once.
+"""A node is marked out only if the other nodes are this far below the fill limit. The margin keeps
+the rebuilt data from reaching the limit immediately.
 """
 
 _WAITED_FOR_LEVELS: Final = LEVELS[: LEVELS.index("zone") + 1]
-"""Places of several nodes that come back as a whole, if they are away as a whole."""
+"""Failure domain levels that are expected to return as a whole if all their nodes are down."""
 
 
 class OutChange(NamedTuple):
-    """A node that is out from now on, or counts again, and why."""
+    """A decision to mark a node out or in, with the reason."""
 
     name: str
     is_out: bool
@@ -42,11 +41,11 @@ class OutChange(NamedTuple):
 
 
 class Absences:
-    """The nodes that are away, and since when.
+    """Tracks which nodes are down, and since when.
 
     Args:
-        out_after_s: so long one is waited for.
-        fill_max: the others make nothing for it while they are fuller than that, from 0 to 1.
+        out_after_s: How long a node may be down before being marked out.
+        fill_max: The fill level, from 0 to 1, above which the other nodes rebuild no data.
     """
 
     def __init__(self, out_after_s: float, fill_max: float) -> None:
@@ -55,7 +54,7 @@ class Absences:
         self._since_s: dict[str, float] = {}
 
     def see(self, away: Collection[str], now_s: float) -> None:
-        """Takes note of the nodes that are away now."""
+        """Records the nodes that are currently down."""
         self._since_s = {name: self._since_s.get(name, now_s) for name in away}
 
     def defer_awaited(self, nodes: Sequence[ClusterNode], now_s: float, now_ms: int) -> None:
@@ -71,11 +70,11 @@ class Absences:
                 self._since_s[node.name] = now_s
 
     def forget(self) -> None:
-        """This node is cut off itself, and knows nothing of others."""
+        """Clears all timers, because this node is isolated and cannot observe the other nodes."""
         self._since_s = {}
 
     def concern(self, nodes: Sequence[ClusterNode], now_s: float) -> bool:
-        """Whether there may be something to change: a node is out, or long away."""
+        """Returns whether a change may be due, because a node is out or has been down for long."""
         return any(node.is_out for node in nodes) or any(
             now_s - since_s >= self._out_after_s for since_s in self._since_s.values()
         )
@@ -89,14 +88,14 @@ class Absences:
         now_ms: int,
         is_confirmed: Callable[[str], bool] = lambda _: True,
     ) -> OutChange | None:
-        """The next change of a node's state; None if none is due.
+        """Returns the next change of a node's state, or None if no change is due.
 
         Args:
-            copy_count: of a blob: so many nodes have to be left.
-            fill: how full those are that aren't away, from 0 to 1; None if that isn't known.
-            now_s: as for `see`.
-            now_ms: Unix milliseconds.
-            is_confirmed: whether other nodes agree that a node is down.
+            copy_count: The number of replicas per blob. At least this many nodes must remain.
+            fill: The fill level of the reachable nodes, from 0 to 1, or None if unknown.
+            now_s: The current time on the clock that is passed to `see`.
+            now_ms: The current Unix time in milliseconds.
+            is_confirmed: Returns whether other nodes agree that a node is down.
         """
         members = _placed(nodes)
         for node in members:
@@ -121,7 +120,7 @@ class Absences:
         return OutChange(first.name, is_out=True, why=why)
 
     def _why_it_counts(self, node: ClusterNode, fill: float | None, now_ms: int) -> str:
-        """Why a node that is out has to count again; empty if it hasn't."""
+        """Returns the reason to mark an out node in again, or an empty string."""
         if node.name not in self._since_s:
             return "it is back"
         if node.maintenance_until_ms > now_ms:
@@ -131,7 +130,9 @@ class Absences:
         return ""
 
     def _is_place_away(self, node: ClusterNode, members: Sequence[ClusterNode]) -> bool:
-        """Whether a zone or cluster with several nodes is away, this one included."""
+        """Returns whether the node belongs to a multi-node zone or cluster that is entirely
+        down.
+        """
         for level in _WAITED_FOR_LEVELS:
             place = _place_of(node, level)
             there = [each.name for each in members if place and _place_of(each, level) == place]
@@ -143,14 +144,14 @@ class Absences:
 def is_confirmed_down(
     name: str, reports: Mapping[str, NodeReport | None], voices: Collection[str]
 ) -> bool:
-    """Whether a majority of the live nodes agrees with the leader that a node is down.
+    """Returns whether a majority of the live nodes agrees with the leader that a node is down.
 
     A leader with a faulty link to the other nodes would otherwise mark healthy nodes as out.
 
     Args:
-        reports: of the other nodes that responded. A node of an earlier release has no report, and
-            is assumed to agree.
-        voices: the nodes that the leader reaches by either port, including the leader.
+        reports: The reports of the other nodes that responded. A node of an earlier release has no
+            report, and is assumed to agree.
+        voices: The nodes that the leader reaches by either port, including the leader.
     """
     agreeing = [
         peer
@@ -165,7 +166,7 @@ def _placed(nodes: Sequence[ClusterNode]) -> list[ClusterNode]:
 
 
 def _place_of(node: ClusterNode, level: str) -> tuple[str, ...]:
-    """Where a node is, down to a level; empty where it doesn't say."""
+    """Returns the node's location down to `level`, or an empty tuple if that level is not set."""
     location = parse_location(node.location)
     if level not in location:
         return ()

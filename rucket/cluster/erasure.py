@@ -1,15 +1,16 @@
-"""Fragments of which some are enough: a blob cut into stripes, and each stripe into `data_count`
-fragments of its bytes and `parity_count` more. Pure: no files.
+"""Erasure coding of blobs. No I/O.
 
-::
+A blob is split into stripes. Each stripe is encoded as `data_count` data pieces and `parity_count`
+parity pieces::
 
-    blob      stripe of 1 MiB │ stripe of 1 MiB │ the rest
-    fragment        0.0       │       0.1       │   0.2       each with its number and the size of
-    its fragment        1.0       │       1.1       │   1.2       stripe before it (80 bytes)
+|    blob         stripe of 1 MiB │ stripe of 1 MiB │ remainder
+|    fragment 0      piece 0.0    │    piece 0.1    │ piece 0.2
+|    fragment 1      piece 1.0    │    piece 1.1    │ piece 1.2
 
-A node keeps the pieces with one number, one after the other, as its blob. Any `data_count` of them
-bring back the others. The arithmetic, and how a piece looks, are those of PyECLib (Reed-Solomon
-with a Cauchy matrix, by ISA-L), as OpenStack Swift keeps them.
+Each piece starts with an 80-byte header that holds the fragment number and the stripe size. A node
+stores the concatenated pieces of one fragment as a blob. Any `data_count` fragments can reconstruct
+the rest. The code and the piece format are those of PyECLib (Reed-Solomon with a Cauchy matrix,
+using ISA-L), as in OpenStack Swift.
 """
 
 from __future__ import annotations
@@ -33,14 +34,14 @@ _COUNT_MAX: Final = 16
 
 
 class Profile(NamedTuple):
-    """How many fragments there are; so many as `parity_count` may be lost."""
+    """The numbers of data and parity fragments. Up to `parity_count` fragments may be lost."""
 
     data_count: int
     parity_count: int
 
     @property
     def fragment_count(self) -> int:
-        """Of all fragments."""
+        """The total number of fragments."""
         return self.data_count + self.parity_count
 
     def __str__(self) -> str:
@@ -48,10 +49,10 @@ class Profile(NamedTuple):
 
 
 def parse_profile(text: str) -> Profile:
-    """The profile that is written as ``8+4``.
+    """Parses a profile such as ``8+4``.
 
     Raises:
-        ValueError: it isn't one.
+        ValueError: The text is not a valid profile.
     """
     data, plus, parity = text.partition("+")
     counts = [int(each) if each.isascii() and each.isdecimal() else 0 for each in (data, parity)]
@@ -63,8 +64,9 @@ def parse_profile(text: str) -> Profile:
 
 
 def profile_for(wanted: Profile, node_count: int) -> Profile | None:
-    """The nearest profile for so many nodes that can be lost one by one; None where fragments would
-    take no less room than copies.
+    """Returns the profile closest to `wanted` for nodes that fail independently.
+
+    Returns None if erasure coding would save no space over replication.
     """
     data_count = min(wanted.data_count, node_count - _COUNT_MIN)
     if data_count < _COUNT_MIN:
@@ -75,13 +77,14 @@ def profile_for(wanted: Profile, node_count: int) -> Profile | None:
 def profile_within(
     wanted: Profile, node_count: int, copy_count: int, largest_share: Callable[[int], int]
 ) -> Profile | None:
-    """The same where several nodes may be lost at once, and copies bear the loss of any
-    `copy_count` - 1.
+    """Like `profile_for`, for failure domains in which several nodes may fail together.
+
+    Replication tolerates the loss of any `copy_count` - 1 nodes, which sets the minimum parity.
 
     Args:
-        wanted: what comes next to it is best.
-        copy_count: of a blob that isn't in fragments.
-        largest_share: how many of so many nodes may be lost at once.
+        wanted: The preferred profile.
+        copy_count: The number of replicas of a replicated blob.
+        largest_share: Returns how many of a given number of holders may fail together.
     """
     parity_count_min = min(wanted.parity_count, max(_COUNT_MIN, copy_count - 1))
 
@@ -108,7 +111,7 @@ class Piece(NamedTuple):
     """The header of a piece.
 
     Attributes:
-        stripe_size_bytes: how many bytes its stripe has.
+        stripe_size_bytes: The size of the stripe that the piece belongs to.
     """
 
     number: int
@@ -116,33 +119,33 @@ class Piece(NamedTuple):
 
 
 class Coder:
-    """Makes fragments, and blobs of them."""
+    """Encodes and decodes the stripes of one profile."""
 
     def __init__(self, profile: Profile) -> None:
         self.profile = profile
         self._driver: Any = ECDriver(k=profile.data_count, m=profile.parity_count, ec_type=_BACKEND)
 
     def piece_size_bytes(self, stripe_size_bytes: int) -> int:
-        """How long a piece of a stripe is."""
+        """Returns the size of each piece of a stripe, including the header."""
         return HEADER_SIZE_BYTES + -(-stripe_size_bytes // self.profile.data_count)
 
     def fragment_size_bytes(self, blob_size_bytes: int) -> int:
-        """How long a fragment of a blob is."""
+        """Returns the size of each fragment of a blob."""
         stripe_count, rest = divmod(blob_size_bytes, STRIPE_SIZE_BYTES)
         size_bytes = stripe_count * self.piece_size_bytes(STRIPE_SIZE_BYTES)
         return size_bytes + (self.piece_size_bytes(rest) if rest else 0)
 
     def last_piece(self, fragment_size_bytes: int) -> tuple[int, int]:
-        """Where the last piece of a fragment begins, and how long it is."""
+        """Returns the offset and the size of the last piece of a fragment."""
         whole = self.piece_size_bytes(STRIPE_SIZE_BYTES)
         offset = (fragment_size_bytes - 1) // whole * whole
         return offset, fragment_size_bytes - offset
 
     def blob_size_bytes(self, fragment_size_bytes: int, last_header: bytes) -> int:
-        """How long a blob is, by one of its fragments.
+        """Computes the size of a blob from one of its fragments.
 
         Raises:
-            CorruptionError: it isn't a fragment.
+            CorruptionError: The data is not a valid fragment.
         """
         offset, size_bytes = self.last_piece(fragment_size_bytes)
         stripe_size_bytes = self.look_at(last_header).stripe_size_bytes
@@ -153,15 +156,15 @@ class Coder:
         )
 
     def encode(self, stripe: bytes) -> list[bytes]:
-        """The pieces of a stripe, in the order of their numbers."""
+        """Returns the pieces of a stripe, ordered by fragment number."""
         pieces: list[bytes] = self._driver.encode(stripe)
         return pieces
 
     def look_at(self, header: bytes) -> Piece:
-        """Reads the header of a piece.
+        """Parses the header of a piece.
 
         Raises:
-            CorruptionError: it isn't one.
+            CorruptionError: The header is invalid.
         """
         try:
             fields = self._driver.get_metadata(bytes(header[:HEADER_SIZE_BYTES]), 1)
@@ -170,10 +173,10 @@ class Coder:
         return Piece(fields["index"], fields["orig_data_size"])
 
     def decode(self, pieces: Sequence[bytes]) -> bytes:
-        """A stripe, of enough of its pieces with different numbers.
+        """Decodes a stripe from enough distinct pieces.
 
         Raises:
-            CorruptionError: they aren't.
+            CorruptionError: The pieces are too few or inconsistent.
         """
         try:
             stripe: bytes = self._driver.decode(list(pieces))
@@ -182,10 +185,10 @@ class Coder:
         return stripe
 
     def rebuild(self, pieces: Sequence[bytes], number: int) -> bytes:
-        """The piece with a number, of enough others.
+        """Reconstructs the piece with the given number from enough other pieces.
 
         Raises:
-            CorruptionError: they aren't.
+            CorruptionError: The pieces are too few or inconsistent.
         """
         try:
             piece: bytes = self._driver.reconstruct(list(pieces), [number])[0]
@@ -199,4 +202,4 @@ class Coder:
 
 
 coder_for = lru_cache(maxsize=64)(Coder)
-"""The coder of a profile."""
+"""Returns the cached coder for a profile."""

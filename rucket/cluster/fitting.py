@@ -23,14 +23,14 @@ if TYPE_CHECKING:
     from rucket.ports.copies import CopyStore
 
 LOSSES_BORNE: Final = 2
-"""So many nodes may be lost at least before fragments that fit the nodes are too few."""
+"""The minimum number of node failures that a well-fitting erasure-coded blob tolerates."""
 
 
 class FitOfBlobs:
-    """The `Fit` of `rucket.jobs.reencoding`.
+    """Implements `Fit` of `rucket.jobs.reencoding`.
 
     Args:
-        own: the blobs of this node alone.
+        own: The local blob store.
     """
 
     def __init__(self, own: CopyStore, members: Members) -> None:

@@ -1,6 +1,7 @@
-"""Placement over failure domains of one level, by which a cluster goes until it has agreed on a
-`Policy`. Fixed for ever: a node that computed anything else would look for copies in vain, and
-remove its own.
+"""Placement over a single level of failure domains, used until the cluster agrees on a `Policy`.
+
+This algorithm must never change. A node that computed a different placement would look for replicas
+on the wrong nodes and delete its own replicas.
 """
 
 from __future__ import annotations
@@ -19,11 +20,11 @@ _TRIES_MAX: Final = 50
 
 
 class FlatSpread:
-    """The nodes, in failure domains side by side.
+    """Places blobs on nodes that are grouped in a flat list of failure domains.
 
     Args:
-        nodes: in the order of their names.
-        domains: the failure domain of each node, by name.
+        nodes: The nodes, sorted by name.
+        domains: The failure domain of each node, by name.
     """
 
     def __init__(self, nodes: Sequence[ClusterNode], domains: Mapping[str, str]) -> None:
@@ -32,7 +33,7 @@ class FlatSpread:
         self.domain_count = len(set(domains.values()))
 
     def rank(self, group: int) -> Sequence[str]:
-        """All nodes; failure domains take turns."""
+        """Ranks all nodes for a placement group, alternating between the failure domains."""
         domains: dict[str, list[ClusterNode]] = {}
         for node in self._nodes:
             domains.setdefault(self._domains[node.name], []).append(node)
@@ -55,14 +56,14 @@ class FlatSpread:
         return [node.name for each in rounds for node in each if node is not None]
 
     def assign(self, group: int, count: int) -> Sequence[str]:
-        """CRUSH's "indep": where a node is missing, the others keep what they have."""
+        """Assigns fragments like CRUSH's "indep" mode: losing a node moves no other fragment."""
         holders = [""] * count
         taken: set[str] = set()
         domains: set[str] = set()
         open_numbers = list(range(count)) if self._nodes else []
         draws = [(sip_hash(node.name.encode(), group), node) for node in self._nodes]
         for attempt in range(_TRIES_MAX):
-            # Only late is a second one taken of a failure domain.
+            # Only the later attempts may take a second node from a failure domain.
             may_share = attempt >= _TRIES_MAX // 2 or self.domain_count < count
             for number in tuple(open_numbers):
                 draw = number * _TRIES_MAX + attempt

@@ -1,4 +1,4 @@
-"""Whether a node is the wrong one for writes: its devices are full, and those of others aren't."""
+"""Detects a node that should not receive writes, because it is full while other nodes are not."""
 
 from __future__ import annotations
 
@@ -16,12 +16,14 @@ if TYPE_CHECKING:
     from rucket.ports.devices import DeviceView
 
 FILL_MAX: Final = 0.85
-"""Up to this a node has room. The reserves of a full one are an eighth of its devices at most."""
+"""A node has free space up to this fill level. Reserves take at most an eighth of the devices."""
 
 
 def is_full_alone(devices: Callable[[], Sequence[DeviceView]], members: Members) -> bool:
-    """Whether this node is full while a majority of all has room; so that holds for a minority at
-    most, and a cluster that is full as a whole goes on to serve reads and removals. Blocks.
+    """Returns whether this node is full while a majority of the nodes has free space. Blocks.
+
+    The condition can hold only for a minority of the nodes. A cluster that is completely full
+    therefore keeps serving reads and deletions.
     """
     serving = [device for device in devices() if device.state == DeviceState.OK]
     if not serving or not all(map(_is_full, serving)):

@@ -1,17 +1,17 @@
-"""The read floor of a cluster: nothing is removed that a reader on any node may need.
+"""The cluster-wide GC watermark, which protects data that a reader on any node may need.
 
-::
+Each node reports the minimum of its processes' watermarks and its applied position. The garbage
+collector uses the minimum over all nodes.
 
-    each node        the lowest of what its processes say, and of where its index stands
-    collector        the lowest of what all nodes say
+Watermarks only rise, so the last watermark of an unreachable node remains valid. A single node must
+not stop garbage collection for the whole cluster, so a node is ignored in these cases:
 
-Floors only rise, so the last floor of a node still applies while the node is unreachable. One node
-must not stop garbage collection for the whole cluster, so a node is ignored in these cases:
+- The node is unreachable and out, or has been unreachable for too long.
+- The node is stalled and has no open reads (`rucket.service.open_readers`). Such a node reports
+  `NO_READERS`.
 
-- It is unreachable and out, or has been unreachable for too long.
-- It is stalled and has no open reads (`rucket.service.open_readers`). It then reports `NO_READERS`.
-
-A read on such a node may fail. It cannot return wrong bytes, because blob ids are never reused.
+A read on an ignored node may fail. The read cannot return wrong data, because blob IDs are never
+reused.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from rucket.ports.threads import Threads
 
 NO_READERS: Final = (1 << 63) - 1
-"""A floor above all timestamps, so that a leader of the previous release understands it too."""
+"""A watermark above all timestamps, which a leader of the previous release also understands."""
 
 _logger = logging.getLogger(__name__)
 
@@ -40,11 +40,12 @@ _logger = logging.getLogger(__name__)
 def floor_of_member(
     index: IndexReader, lowest_floor_hlc: Callable[[], int | None], threads: Threads
 ) -> Callable[[], int]:
-    """The read floor that this node reports. Blocks, and may be called on any thread.
+    """Returns a blocking, thread-safe function that computes this node's watermark.
 
     Args:
-        index: for this use alone.
-        lowest_floor_hlc: of the processes of this node (`rucket.store.lease_files`).
+        index: An index reader for exclusive use by the function.
+        lowest_floor_hlc: Returns the lowest watermark of this node's processes
+            (`rucket.store.lease_files`).
     """
     lock = threads.lock()
 
@@ -54,11 +55,11 @@ def floor_of_member(
 
     def floor_hlc() -> int:
         with lock:
-            # The index first: a reader that isn't seen among the floors begins later, with a newer
-            # snapshot.
+            # Read the index first. A reader that is missing from the watermarks starts later and
+            # gets a newer snapshot.
             applied_hlc = read_applied_hlc()
             lowest = lowest_floor_hlc()
-            # Only the processes of a stalled node publish a floor that is ahead of the index.
+            # Only the processes of a stalled node publish a watermark that is ahead of the index.
             if lowest == applied_hlc + 1 and read_applied_hlc() == applied_hlc:
                 return NO_READERS
         return applied_hlc if lowest is None else min(applied_hlc, lowest)
@@ -69,12 +70,13 @@ def floor_of_member(
 def floor_of_all(
     own: Callable[[], int | None], members: Members, clock: Clock, silence_s_max: float
 ) -> Callable[[], int | None]:
-    """The `lowest_floor_hlc` of `rucket.jobs.garbage.GarbageCollector`, for a cluster. Blocks
-    for as long as a node may take to answer, at most.
+    """Returns the `lowest_floor_hlc` function of `rucket.jobs.garbage.GarbageCollector`.
+
+    The function blocks for at most the time that a node may take to respond.
 
     Args:
-        own: of the processes of this node.
-        silence_s_max: one that hasn't answered for so long isn't waited for any more.
+        own: Returns the lowest watermark of this node's processes.
+        silence_s_max: A node that has not responded for this long is ignored.
     """
     seen: dict[Member, _SeenMember] = {}
 
@@ -95,7 +97,7 @@ def floor_of_all(
 
 
 class _SeenMember:
-    """The last answer of a node, and its time."""
+    """The last watermark that a node reported, and the time of the report."""
 
     def __init__(self, member: Member, now_s: float) -> None:
         self._member = member
@@ -104,7 +106,7 @@ class _SeenMember:
         self._is_reported = False
 
     def ask(self, clock: Clock, silence_s_max: float) -> int | None:
-        """The node's floor; None if it has no readers or has been unreachable for too long."""
+        """Returns the node's watermark, or None if the node has no readers or is ignored."""
         try:
             floor_hlc = self._member.floor_hlc()
         except DeviceError:
@@ -122,6 +124,6 @@ class _SeenMember:
         self._answered_s = clock.monotonic_s()
         self._is_reported = False
         if floor_hlc == NO_READERS:
-            return None  # not remembered: the node may recover and serve reads at any time
+            return None  # Not cached, because the node may recover and serve reads at any time.
         self._floor_hlc = floor_hlc
         return floor_hlc

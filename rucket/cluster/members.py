@@ -1,7 +1,6 @@
-"""The nodes of the cluster, as a process uses them for blobs: the placement, and a client for each
-node.
+"""A process's view of the cluster for blob I/O: the placement and a client for each node.
 
-They change while the process runs: callers ask each time.
+Membership changes at runtime, so callers must not cache the results.
 """
 
 from __future__ import annotations
@@ -32,8 +31,9 @@ the move, which is `rucket.cluster.blobs.surplus_removal.SETTLED_S` after the ch
 
 
 def counted_nodes(nodes: Iterable[ClusterNode], *, with_out: bool = False) -> list[ClusterNode]:
-    """The nodes that placement counts on: those that are out keep nothing until they are back. All
-    that a `ClusterMap` doesn't go by is left out of them.
+    """Returns the nodes that take part in placement. Nodes that are out hold nothing.
+
+    The fields that do not affect a `ClusterMap` are reset.
     """
     return [
         msgspec.structs.replace(node, is_out=False, maintenance_until_ms=0)
@@ -43,8 +43,9 @@ def counted_nodes(nodes: Iterable[ClusterNode], *, with_out: bool = False) -> li
 
 
 def holders_of(cluster_map: ClusterMap, blob_id: BlobId) -> Sequence[str]:
-    """The nodes that should have copies of a blob, or its fragments by number; empty for one that
-    there are too few nodes for.
+    """Returns the nodes that should hold a blob's replicas, or its fragments in order.
+
+    The name is empty for a fragment that has no node because the cluster is too small.
     """
     profile = coding_of(blob_id)
     if profile is None:
@@ -53,16 +54,17 @@ def holders_of(cluster_map: ClusterMap, blob_id: BlobId) -> Sequence[str]:
 
 
 class Members:
-    """All nodes. Any thread may ask; one changes them.
+    """The nodes of the cluster. Any thread may read, but only one thread may update.
 
     Args:
-        rule: what copies are spread over until the cluster has agreed on a policy.
-        clock: measures `LEAVING_GRACE_S`. Without a clock, there is no grace period.
+        rule: The placement rule that applies until the cluster has agreed on a policy.
+        clock: Measures `LEAVING_GRACE_S`. Without a clock, there is no grace period.
 
     Attributes:
-        others: the ways to all other nodes that aren't gone.
-        full_map: `map` as it is when nodes that are out count as well.
-        is_moving: whether what others have enough copies of is to be moved to where it should be.
+        others: The clients of all other nodes that have not been removed.
+        full_map: The placement that would apply if no node were out.
+        is_moving: Whether rebalancing is enabled, which moves fully redundant blobs to their
+            holders.
     """
 
     def __init__(
@@ -86,14 +88,14 @@ class Members:
         self._counted_until_s: dict[str, float] = {}
 
     def update(self, nodes: Iterable[ClusterNode], policy: Policy | None = None) -> list[Member]:
-        """Takes note of all nodes that aren't gone.
+        """Updates the membership.
 
         Args:
-            nodes: with where they are, and how much of all they keep.
-            policy: what the cluster has agreed on; None: nothing yet.
+            nodes: All nodes that have not been removed, with their locations and weights.
+            policy: The policy that the cluster has agreed on, or None if there is none yet.
 
         Returns:
-            The ways that aren't used any more, for the caller to close.
+            The clients that are no longer used, which the caller must close.
         """
         known = {node.name: node for node in nodes}
         policy = policy or self._first_policy
@@ -147,17 +149,19 @@ class Members:
 
     @property
     def out(self) -> frozenset[str]:
-        """The nodes that are marked out. A node without a usable device is out, but responds."""
+        """The nodes that are marked out. A node without a usable device is out, but still
+        responds.
+        """
         return frozenset(name for name, node in self._nodes.items() if node.is_out)
 
     def of(self, names: Iterable[str]) -> list[Member]:
-        """The ways to some nodes, in this order; without this one, and those that are gone."""
+        """Returns the clients of the named nodes in order, omitting this node and removed nodes."""
         by_name = self._by_name
         return [by_name[name] for name in names if name in by_name]
 
     def others_for(self, blob_id: BlobId) -> list[Member]:
-        """The ways to all others: the healthy ones first, and of these those that should have a
-        blob, or a fragment of it.
+        """Returns the clients of all other nodes, healthy nodes first and then the blob's
+        holders.
         """
         is_copied = coding_of(blob_id) is None
         first = self.map.ranked(blob_id) if is_copied else holders_of(self.map, blob_id)
@@ -166,13 +170,13 @@ class Members:
         return sorted(others, key=lambda member: member.is_unwell)
 
     def keeps_group(self, group: int) -> bool:
-        """Whether this node should have copies of the blobs of a group."""
+        """Returns whether this node should hold replicas of a placement group."""
         return self.own in self.map.holders_in(group)
 
     def keeps_token(self, token: bytes) -> bool:
-        """As `keeps_group`, for blobs whose ids have these random bytes (`draw_token`)."""
+        """Like `keeps_group`, for blobs whose IDs contain these random bytes (`draw_token`)."""
         return self.keeps_group(int.from_bytes(token[:2], "big") % GROUP_COUNT)
 
     def is_kept_here(self, blob_id: BlobId) -> bool:
-        """Whether this node should have a copy of a blob, or a fragment."""
+        """Returns whether this node should hold a replica or a fragment of a blob."""
         return self.own in holders_of(self.map, blob_id)

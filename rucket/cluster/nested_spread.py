@@ -1,18 +1,18 @@
 """Placement over nested failure domains: hosts in racks in zones.
 
-::
+For replicas, the nodes are ordered by straw length and then interleaved by failure domain at every
+level. Any prefix of the ranking is therefore spread as evenly as possible.
 
-    copies      nodes in the order of their straws; failure domains take turns, and in each of them
-                those that it consists of, so that any first ones are spread as evenly as can be
-    fragments   each number draws the node with the longest straw, and draws again where that one's
-                failure domain has its share; those that have several share them out in turn
+For fragments, each fragment number draws the node with the longest straw, and draws again if that
+node's failure domain already has its share. A domain with several fragments distributes them among
+its subdomains in the same way.
 
-Where each failure domain has one of them at most, this comes to what `FlatSpread` does: a cluster
-that goes over to it moves nothing but what lies together and needn't.
+If no failure domain gets more than one replica or fragment, the result equals that of `FlatSpread`.
+Switching to nested placement therefore moves only data that shares a domain unnecessarily.
 
 Source: Weil et al., "CRUSH: Controlled, Scalable, Decentralized Placement of Replicated Data"
-(2006). The longest straw of several nodes is as long, on average, as one of all their weight, so
-that failure domains need none of their own.
+(2006). The longest straw of several nodes has the same expected length as a single straw with their
+total weight, so failure domains need no straws of their own.
 """
 
 from __future__ import annotations
@@ -32,10 +32,10 @@ _TRIES_MAX: Final = 50
 
 
 class _Node(NamedTuple):
-    """A node as a failure domain sees it.
+    """A node in the tree of failure domains.
 
     Attributes:
-        path: its failure domains, the largest first, and itself.
+        path: The node's failure domains, from the largest down to the node itself.
     """
 
     path: Sequence[str]
@@ -44,20 +44,20 @@ class _Node(NamedTuple):
 
     @property
     def name(self) -> str:
-        """Of the node."""
+        """The name of the node."""
         return self.path[-1]
 
     def draw(self, number: int) -> float:
-        """Its straw for a number."""
+        """Returns the node's straw length for a draw."""
         return straw_length(mixed(self.seed, number), self.weight)
 
 
 class NestedSpread:
-    """The nodes, in a tree of failure domains.
+    """Places blobs on nodes that are arranged in a tree of failure domains.
 
     Args:
-        nodes: in the order of their names.
-        paths: by name, the failure domains of each node, the largest first; as many for each.
+        nodes: The nodes, sorted by name.
+        paths: The failure domains of each node, largest first. All paths have the same length.
     """
 
     def __init__(self, nodes: Sequence[ClusterNode], paths: Mapping[str, Sequence[str]]) -> None:
@@ -70,7 +70,7 @@ class NestedSpread:
                 break
 
     def rank(self, group: int) -> Sequence[str]:
-        """All nodes; any first ones are spread as evenly as can be at each level."""
+        """Ranks all nodes so that any prefix is spread as evenly as possible at each level."""
         ordered = sorted(
             self._nodes, key=lambda node: straw_of(group, node.name, node.weight), reverse=True
         )
@@ -85,8 +85,9 @@ class NestedSpread:
         return [path[-1] for path in _take_turns([_deal(rows[each], 1) for each in domains])]
 
     def assign(self, group: int, count: int) -> Sequence[str]:
-        """For each of `count` numbers a node, spread likewise; an empty name for those that there
-        are too few nodes for.
+        """Returns a node for each of `count` fragments, spread as evenly as possible.
+
+        If there are too few nodes, some names are empty.
         """
         holders = [""] * count
         nodes = [
@@ -98,14 +99,12 @@ class NestedSpread:
         return holders
 
     def largest_share(self, count: int) -> int:
-        """How many of `count` nodes with a fragment can be lost with one failure domain of the
-        highest level that has several.
-        """
+        """Returns how many of `count` holders can be in the same top-level failure domain."""
         return max(_shares(self._sizes, count), default=0)
 
 
 def _split(paths: Sequence[Sequence[str]], depth: int) -> dict[str, list[Sequence[str]]]:
-    """The paths by their failure domain at a level, in the order that they come in."""
+    """Groups the paths by their failure domain at `depth`, preserving the order."""
     rows: dict[str, list[Sequence[str]]] = {}
     for path in paths:
         rows.setdefault(path[depth], []).append(path)
@@ -113,7 +112,7 @@ def _split(paths: Sequence[Sequence[str]], depth: int) -> dict[str, list[Sequenc
 
 
 def _deal(paths: Sequence[Sequence[str]], depth: int) -> Sequence[Sequence[str]]:
-    """Has the failure domains from a level on take turns."""
+    """Interleaves the paths by failure domain, at `depth` and all deeper levels."""
     if len(paths) == 1 or depth == len(paths[0]):
         return paths
     return _take_turns([_deal(row, depth + 1) for row in _split(paths, depth).values()])
@@ -127,11 +126,11 @@ def _take_turns(rows: Sequence[Sequence[Sequence[str]]]) -> list[Sequence[str]]:
 def _assign(
     group: int, nodes: Sequence[_Node], depth: int, numbers: Sequence[int], holders: list[str]
 ) -> None:
-    """Gives `holders` a node of a failure domain for each number, as far as there are enough."""
+    """Assigns a node of one failure domain to each number in `holders`, while nodes remain."""
     children: dict[str, list[_Node]] = {}
     for node in nodes:
         children.setdefault(node.path[depth], []).append(node)
-    # Which of them has one more than others is drawn.
+    # A draw decides which subdomains get an extra fragment.
     ordered = sorted(children, key=lambda child: max(each.draw(0) for each in children[child]))
     shares = _shares(tuple(len(children[child]) for child in reversed(ordered)), len(numbers))
     room = dict(zip(reversed(ordered), shares, strict=True))
@@ -144,7 +143,7 @@ def _assign(
         free = [child for child in children if len(given[child]) < room[child]]
         if not free:
             break
-        # Whatever they weigh: each gets its share, and the others stay as one grows.
+        # Ignore the weights, so that each domain gets its share and growth moves nothing elsewhere.
         given[max(free, key=lambda child: mixed(seeds[child], number))].append(number)
     for child, taken in given.items():
         if taken:
@@ -154,7 +153,7 @@ def _assign(
 def _assign_one_each(
     nodes: Sequence[_Node], depth: int, numbers: Sequence[int], holders: list[str]
 ) -> None:
-    """The same where no failure domain of a level has more than one: CRUSH's "indep"."""
+    """Like `_assign`, with at most one fragment per domain. This is CRUSH's "indep" mode."""
     taken: set[str] = set()
     open_numbers = list(numbers)
     for attempt in range(_TRIES_MAX):
@@ -175,8 +174,9 @@ def _assign_one_each(
 
 @lru_cache(maxsize=1024)
 def _shares(sizes: tuple[int, ...], count: int) -> Sequence[int]:
-    """Shares out `count`, as evenly as can be, to those that have room for `sizes`; what can't be
-    shared out goes to the first ones.
+    """Divides `count` as evenly as possible within the capacities `sizes`.
+
+    The remainder goes to the first positions.
     """
     shares = [0] * len(sizes)
     left = min(count, sum(sizes))

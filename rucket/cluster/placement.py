@@ -1,16 +1,13 @@
-"""Placement: the nodes that keep a blob. Pure: every node computes the same, from the id, the
-nodes, and the policy that the cluster has agreed on.
+"""Computes which nodes hold a blob. No I/O.
 
-::
+Every node computes the same result from the blob ID, the nodes and the agreed policy. The ID maps
+to one of `GROUP_COUNT` placement groups. Each node draws a straw whose length depends on the group
+and on the node's name and weight, and the longest straws win. Adding or removing a node therefore
+moves only that node's share of the data.
 
-    id ─> one of `GROUP_COUNT` groups ─> straws: all nodes in an order of their own for each group
-                                           copies:     the first ones
-                                           fragments:  a node for each number, which stays as others
-                                                       come and go
-
-Each node draws a straw, whose length follows from the group, its name and its weight; the longest
-ones win. So a node that comes or goes changes no more than its share. `Policy` says which failure
-domains copies and fragments are spread over.
+Replicas go to the first nodes of a group's ranking. Each fragment number is assigned a node that
+stays the same when other nodes join or leave. `Policy` defines the failure domains over which
+replicas and fragments are spread.
 
 Source: Weil et al., "CRUSH: Controlled, Scalable, Decentralized Placement of Replicated Data"
 (2006).
@@ -45,20 +42,20 @@ COPY_COUNT_MIN: Final = 2
 COPY_COUNT_MAX: Final = 5
 
 _PLACE: Final = re.compile(r"[A-Za-z0-9._-]{1,64}")
-_RANDOM_BYTE: Final = 2  # the first that says nothing (`rucket.store.blobs.blob_ids`)
+_RANDOM_BYTE: Final = 2  # The first random byte of an ID (`rucket.store.blobs.blob_ids`).
 
 
 def group_of(blob_id: bytes) -> int:
-    """The group that a blob belongs to, by the first random bytes of its id."""
+    """Returns a blob's placement group, which is derived from the first random bytes of the ID."""
     return int.from_bytes(blob_id[_RANDOM_BYTE : _RANDOM_BYTE + 2], "big") % GROUP_COUNT
 
 
 @enum.unique
 class Rule(enum.StrEnum):
-    """The largest failure domain that replicas are spread over, as far as there are others."""
+    """The largest failure domain that replicas are spread over, if there are enough domains."""
 
     REPLICATED = "replicated"
-    """A host."""
+    """Replicas are spread over hosts."""
 
     RACK_AWARE = "rack-aware"
     ZONE_AWARE = "zone-aware"
@@ -70,18 +67,18 @@ LEVELS: Final = ("region", "zone", "rack", "host")
 
 
 def without_host(location: str) -> str:
-    """A location as nodes read it that don't know hosts."""
+    """Returns a location without the host level, for releases that do not support that level."""
     parts = parse_location(location).items()
     return ",".join(f"{level}={name}" for level, name in parts if level != "host")
 
 
 class Policy(NamedTuple):
-    """The part of placement that all nodes of a cluster have to share.
+    """The placement settings that all nodes of a cluster must share.
 
     Attributes:
-        copy_count: of each blob that isn't in fragments.
-        is_nested: whether copies are spread over all levels from that of `rule` down. False as long
-            as the cluster hasn't agreed on a policy: over that level alone.
+        copy_count: The number of replicas of each replicated blob.
+        is_nested: Whether replicas are spread over all levels from that of `rule` downward. Until
+            the cluster has agreed on a policy, this is False and only the level of `rule` is used.
     """
 
     rule: Rule = Rule.REPLICATED
@@ -90,10 +87,10 @@ class Policy(NamedTuple):
 
 
 def parse_location(text: str) -> dict[str, str]:
-    """The location that is written as ``zone=a,rack=7``, the largest first.
+    """Parses a location such as ``zone=a,rack=7``. The largest level comes first in the result.
 
     Raises:
-        ValueError: it isn't one.
+        ValueError: The text is not a valid location.
     """
     parts = dict(part.strip().partition("=")[::2] for part in text.split(",") if part.strip())
     if not parts.keys() <= set(LEVELS) or not all(
@@ -110,24 +107,26 @@ FIRST_POLICY: Final = Policy()
 
 
 def has_only_share(node_count: int, choice: PlacementChoice | None) -> bool:
-    """Whether a node of so many has but a part of all blobs: there are fewer copies, or fragments.
+    """Returns whether each node of a cluster of this size holds only a subset of the blobs.
+
+    That is the case if there are fewer replicas than nodes, or if blobs are erasure-coded.
 
     Args:
-        choice: what they have agreed on, if they have.
+        choice: The placement that the cluster has agreed on, or None.
     """
     return node_count > (COPY_COUNT if choice is None else min(COPY_COUNT, choice.copy_count))
 
 
 def agreed_policy(choice: PlacementChoice | None) -> Policy | None:
-    """The policy that nodes have agreed on; None if they haven't."""
+    """Returns the policy that the cluster has agreed on, or None if there is none yet."""
     return None if choice is None else Policy(Rule(choice.rule), choice.copy_count, is_nested=True)
 
 
 class ClusterMap:
-    """The nodes that keep blobs.
+    """The placement for a given set of nodes and a policy.
 
     Args:
-        nodes: of the cluster; leaving ones get nothing.
+        nodes: The nodes of the cluster. Leaving nodes are assigned nothing.
     """
 
     def __init__(self, nodes: Iterable[ClusterNode], policy: Policy = FIRST_POLICY) -> None:
@@ -165,28 +164,29 @@ class ClusterMap:
         return crc32c(msgspec.json.encode([self.policy, nodes]))
 
     def with_nodes(self, nodes: Iterable[ClusterNode]) -> ClusterMap:
-        """The same for other nodes."""
+        """Returns the placement with the same policy for a different set of nodes."""
         return ClusterMap(nodes, self.policy)
 
-    # --- copies
+    # --- Replicas
 
     def ranked(self, blob_id: BlobId) -> Sequence[str]:
-        """The names of all nodes, those first that should have a copy of a blob."""
+        """Returns the names of all nodes, starting with the nodes that should hold a replica."""
         return self._ranked(group_of(blob_id))
 
     def holders(self, blob_id: BlobId) -> Sequence[str]:
-        """The nodes that should have a copy of a blob."""
+        """Returns the nodes that should hold a replica of a blob."""
         return self.holders_in(group_of(blob_id))
 
     def holders_in(self, group: int) -> Sequence[str]:
-        """The same for all blobs of a group."""
+        """Returns the nodes that should hold the replicas of a placement group."""
         return self._ranked(group)[: self.policy.copy_count]
 
-    # --- fragments
+    # --- Fragments
 
     def profile_for(self, wanted: Profile) -> Profile | None:
-        """The nearest profile for these nodes, such that the loss of a whole failure domain leaves
-        enough to read; None where fragments would take no less room than copies.
+        """Returns the profile closest to `wanted` that survives the loss of a failure domain.
+
+        Returns None if erasure coding would save no space over replication.
         """
         if isinstance(self._spread, FlatSpread):
             return profile_for(wanted, self._spread.domain_count)
@@ -194,9 +194,7 @@ class ClusterMap:
         return profile_within(wanted, len(self.nodes), copy_count, largest_share)
 
     def fits(self, profile: Profile) -> bool:
-        """Whether there is a node for each fragment, and the loss of a whole failure domain leaves
-        enough to read.
-        """
+        """Returns whether each fragment gets a node, and blobs survive the loss of any domain."""
         if profile.fragment_count > len(self.nodes):
             return False
         if isinstance(self._spread, FlatSpread):
@@ -225,7 +223,7 @@ class ClusterMap:
 
 
 def _flat_domain(node: ClusterNode, rule: Rule) -> str:
-    """The failure domain of a node at one level; the node itself, where it doesn't say."""
+    """Returns a node's failure domain at the rule's level, or the node itself if that is unset."""
     location = parse_location(node.location)
     wanted = rule.value.removesuffix("-aware")
     if wanted not in location:
@@ -235,8 +233,9 @@ def _flat_domain(node: ClusterNode, rule: Rule) -> str:
 
 
 def failure_domains(node: ClusterNode, rule: Rule) -> Sequence[str]:
-    """The failure domains of a node, from the level of a rule down. A level that its location
-    leaves out has the next smaller domain for itself.
+    """Returns a node's failure domains, from the level of the rule downward.
+
+    A level that the location omits is represented by the next smaller domain.
     """
     location = parse_location(node.location)
     level = "host" if rule is Rule.REPLICATED else rule.value.removesuffix("-aware")

@@ -1,5 +1,7 @@
-"""Straws that decide the nodes of each blob: drawn from a hash, and mostly longer for a larger
-weight. All nodes choose by them, so they are the same everywhere and for ever.
+"""The weighted pseudorandom straws that select the nodes for each blob.
+
+A larger weight tends to give a longer straw. All nodes rely on identical results, so these
+functions must never change.
 
 Source: straw2 of Ceph 0.94, `bucket_straw2_choose`.
 """
@@ -16,13 +18,14 @@ _FINAL_ROUNDS: Final = 3
 
 
 def straw_length(drawn: int, weight: float) -> float:
-    """The length of a straw, for a number below 2**64."""
+    """Returns the straw length for a hash value below 2**64."""
     return math.log((drawn + 1) / 2**64) / weight
 
 
 def mixed(seed: int, number: int) -> int:
-    """Another number for each, at a fraction of what a hash costs. Source: Steele et al., "Fast
-    Splittable Pseudorandom Number Generators" (2014), SplitMix64.
+    """Derives a pseudorandom value from a seed and a counter, much more cheaply than a hash.
+
+    Source: SplitMix64 in Steele et al., "Fast Splittable Pseudorandom Number Generators" (2014).
     """
     mixed = (seed + (number + 1) * 0x9E3779B97F4A7C15) & _MASK
     mixed = (mixed ^ mixed >> 30) * 0xBF58476D1CE4E5B9 & _MASK
@@ -31,16 +34,17 @@ def mixed(seed: int, number: int) -> int:
 
 
 def straw_of(draw: int, name: str, weight: float) -> float:
-    """The straw that a name draws."""
+    """Returns the straw length of a name in a draw."""
     return straw_length(sip_hash(name.encode(), draw), weight)
 
 
 def sip_hash(data: bytes, key: int = 0) -> int:
-    """SipHash-1-3: a number below 2**64; another one for each `key`, which is below 2**64 as well.
-    It is well mixed, and quick for short inputs.
+    """Computes SipHash-1-3, which mixes well and is fast for short inputs.
 
-    Source: Aumasson & Bernstein, "SipHash: a fast short-input PRF" (2012), with one round for each
-    word and three at the end.
+    Both `key` and the result are below 2**64.
+
+    Source: Aumasson & Bernstein, "SipHash: a fast short-input PRF" (2012), with one round per word
+    and three final rounds.
     """
     a, b = key ^ 0x736F6D6570736575, 0x646F72616E646F6D
     c, d = key ^ 0x6C7967656E657261, 0x7465646279746573

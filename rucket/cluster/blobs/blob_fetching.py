@@ -35,12 +35,12 @@ def is_small_replica(census: Census) -> bool:
 
 
 class BlobFetcher:
-    """Stores missing replicas and fragments on this node. Blocks.
+    """Stores missing replicas and fragments on this node. All methods block.
 
     Args:
-        own: the blobs of this node alone.
-        is_named: whether a row references a blob. A blob that was deleted during its transfer is
-            not stored.
+        own: The local blob store.
+        is_named: Returns whether a row references a blob. A blob that was deleted during the
+            transfer is not stored.
     """
 
     def __init__(

@@ -1,13 +1,12 @@
-"""Large blobs in fragments, one on each of as many nodes (`rucket.cluster.erasure`).
+"""Writes and reads erasure-coded blobs, with one fragment per node (`rucket.cluster.erasure`).
 
-::
+A write encodes one stripe at a time and sends a piece to each holder, which may include this node.
+The write is acknowledged when the number of durable fragments exceeds the number needed for a read.
 
-    write   stripe after stripe: encoded here, a piece to each node, this one included
-            └─ answered once one node more than are needed to read has its fragment durably
-    read    the stripe that is wanted: a piece from each of as many as are needed, all at once
-            └─ one fails, or is slow ──> another one is asked, and left alone for this blob
+A read requests the required pieces of a stripe in parallel. If a node fails or is slow, another
+node is asked, and the first node is avoided for the rest of this blob.
 
-A fragment is a blob to the node that has it, under the id of the whole.
+Each node stores its fragment as an ordinary blob, under the ID of the whole blob.
 """
 
 from __future__ import annotations
@@ -39,15 +38,15 @@ if TYPE_CHECKING:
     from rucket.ports.threads import Threads
 
 SLOW_S: Final = 0.25
-"""A node that takes longer for a piece gets company."""
+"""If a node takes longer than this to return a piece, an additional node is asked."""
 
 
 class FragmentWriters(BlobWriter):
-    """Writes a blob in fragments. Call `start` first.
+    """Writes an erasure-coded blob. Call `start` first.
 
     Args:
-        size_bytes: of the blob, exactly.
-        own: the blobs of this node alone.
+        size_bytes: The exact size of the blob.
+        own: The local blob store.
     """
 
     def __init__(
@@ -67,10 +66,10 @@ class FragmentWriters(BlobWriter):
         self._is_finished = False
 
     def start(self, members: Members, holders: Sequence[str], needed_count: int) -> FragmentWriters:
-        """Begins to write, with the fragment of each number at one of `holders`.
+        """Starts the write. The position of a node in `holders` is its fragment number.
 
         Raises:
-            StorageFullError, DeviceError: the own one can't be written.
+            StorageFullError, DeviceError: The local fragment cannot be written.
         """
         size_bytes = self._coder.fragment_size_bytes(self._size_bytes)
         self._needed_count = needed_count
@@ -143,18 +142,18 @@ class FragmentWriters(BlobWriter):
 
 
 class _Asked(NamedTuple):
-    """A node that was asked for a piece; None where it has come already."""
+    """A pending request to a node for a piece."""
 
     member: Member
     reading: PendingRead
 
 
 class Fragments:
-    """The fragments of a blob, wherever they are. All calls block.
+    """Reads the fragments of a blob from any node. All methods block.
 
     Args:
-        own: the fragment that this node has; None if it has none.
-        others: the nodes that may have others, the likeliest first.
+        own: The local fragment, or None if this node has no fragment.
+        others: The nodes that may hold further fragments, with the most likely node first.
     """
 
     def __init__(
@@ -174,11 +173,11 @@ class Fragments:
         self.stripe_count = self._last_offset // self.piece_size_bytes + 1
 
     def pieces(self, stripe: int) -> list[bytes]:
-        """As many pieces of a stripe as are needed to read it, with different numbers.
+        """Returns enough distinct pieces of a stripe to decode the stripe.
 
         Raises:
-            DeviceUnavailableError: there are too few, and a node doesn't answer.
-            CorruptionError: there are too few.
+            DeviceUnavailableError: Too few pieces are readable, and a node is unreachable.
+            CorruptionError: Too few pieces are readable, although all nodes responded.
         """
         offset = stripe * self.piece_size_bytes
         is_last = offset == self._last_offset
@@ -232,7 +231,7 @@ class Fragments:
         return CorruptionError(f"blob {self._blob_id.hex()}", f"only {needed} are there")
 
     def close(self) -> None:
-        """Closes the own one."""
+        """Closes the local fragment."""
         if self._own is not None:
             self._own.close()
 
@@ -240,11 +239,11 @@ class Fragments:
 def find_fragments(
     blob_id: BlobId, coder: Coder, own: Blobs, others: Sequence[Member]
 ) -> tuple[Fragments, int]:
-    """The fragments of a blob, and how large the blob is. Blocks.
+    """Returns the fragments and the size of a blob. Blocks.
 
     Raises:
-        DeviceUnavailableError: no answering node has any, and another doesn't answer.
-        FileNotFoundError, CorruptionError: no node has any.
+        DeviceUnavailableError: No reachable node has a fragment, and a node is unreachable.
+        FileNotFoundError, CorruptionError: No node has a fragment.
     """
     try:
         reader = own.open(blob_id)
@@ -287,12 +286,12 @@ def _find_elsewhere(
 
 
 def open_coded(blob_id: BlobId, coder: Coder, own: Blobs, others: Sequence[Member]) -> BlobReader:
-    """Opens a blob that is in fragments. Blocks, and raises as `find_fragments`."""
+    """Opens an erasure-coded blob. Blocks, and raises the same errors as `find_fragments`."""
     return _CodedReader(coder, *find_fragments(blob_id, coder, own, others))
 
 
 class _CodedReader:
-    """A `BlobReader` that puts together the stripes that are wanted, and keeps the last one."""
+    """A `BlobReader` that decodes stripes on demand and caches the most recent stripe."""
 
     __slots__ = ("_coder", "_fragments", "_stripe", "_stripe_number", "size_bytes")
 

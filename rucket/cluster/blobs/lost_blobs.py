@@ -33,11 +33,11 @@ _logger = logging.getLogger(__name__)
 
 
 class LostBlobs:
-    """The unrecoverable blobs that this node should hold. Blocks; one thread at a time.
+    """Tracks the unrecoverable blobs that this node should hold. Blocks, and is not thread-safe.
 
     Args:
-        own: the blobs of this node alone.
-        is_named: whether a row references a blob.
+        own: The local blob store.
+        is_named: Returns whether a row references a blob.
     """
 
     def __init__(

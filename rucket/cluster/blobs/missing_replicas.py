@@ -1,7 +1,7 @@
-"""Missing replicas and fragments of nodes that are away, counted.
+"""Counts the replicas and fragments that are missing because nodes are down.
 
-A node that is away can't say what it lacks, and others have made nothing of it yet. What it should
-have follows from what rows name, and from the placement.
+A node that is down cannot report its backlog, and the other nodes have not started to rebuild its
+data. The count is therefore derived from the referenced blobs and the placement.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from rucket.ports.clock import Clock
 
 RECOUNT_S: Final = 30.0
-"""After a count, at least; after a long one ten times as long as it took."""
+"""The minimum pause between counts. After a slow count, the pause is ten times its duration."""
 
 _REST_PER_WORK: Final = 10
 _BLOBS_PER_STEP: Final = 1000
@@ -28,13 +28,14 @@ _BLOB_COST_BYTES: Final = 256
 
 
 class AbsentCopies:
-    """Counts them, in steps: a `Compaction` of `rucket.jobs.compaction`. Blocks; one thread at a
-    time.
+    """Counts the missing replicas incrementally, as a `Compaction` of `rucket.jobs.compaction`.
+
+    Blocks, and is not thread-safe.
 
     Args:
-        named_blobs: the ids that rows name among those that begin with some bytes, in order.
-        is_rewritten: whether a blob in fragments is written anew for the nodes that are left, and
-            counted by who does that.
+        named_blobs: Returns the referenced blob IDs with a given prefix, in order.
+        is_rewritten: Returns whether an erasure-coded blob will be re-encoded for the remaining
+            nodes. The re-encoding job counts such blobs.
     """
 
     def __init__(
@@ -55,9 +56,7 @@ class AbsentCopies:
         self._running: Iterator[int] | None = None
 
     def step(self) -> int:
-        """Does a bounded piece of work; returns what it comes to in bytes, 0 at the end of a
-        count.
-        """
+        """Does a bounded amount of work. Returns the cost in bytes, or 0 at the end of a count."""
         members = self._members
         away = members.out.union(member.name for member in members.others if member.is_away)
         seen = away, members.map, members.full_map
@@ -92,8 +91,11 @@ class AbsentCopies:
         self._next_s = now_s + max(RECOUNT_S, _REST_PER_WORK * (now_s - started_s))
 
     def _look(self, blob_id: BlobId, away: frozenset[str], lacking: Counter[str]) -> bool:
-        """Counts a blob for each node that is away and should have something of it; returns whether
-        this node answers for it, as the first that is there.
+        """Counts a blob against each holder that is down.
+
+        Returns:
+            Whether this node reports the blob as degraded, because it is the first reachable
+                holder.
         """
         members = self._members
         holders = holders_of(members.map, blob_id)

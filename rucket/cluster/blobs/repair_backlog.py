@@ -1,6 +1,4 @@
-"""The repair backlog of the cluster: missing and surplus replicas and fragments of all nodes; and
-the nodes that have each blob, and those that should.
-"""
+"""Reports the missing and surplus replicas and fragments of all nodes, and locates blobs."""
 
 from __future__ import annotations
 
@@ -42,12 +40,12 @@ _SAMPLED_GROUPS = 512
 
 
 class ClusterRepairBacklog(RepairBacklog):
-    """The `RepairBacklog` port.
+    """Implements the `RepairBacklog` port.
 
     Args:
-        own: the report of this node. Blocks.
-        absent: how much nodes lack that are away, by name. Blocks.
-        store: the blobs of this node alone.
+        own: Returns the report of this node. Blocks.
+        absent: Returns the number of missing blobs for each node that is down. Blocks.
+        store: The local blob store.
     """
 
     def __init__(
@@ -137,7 +135,7 @@ class ClusterRepairBacklog(RepairBacklog):
 
     @override
     def moved_share(self, nodes: Sequence[ClusterNode]) -> float:
-        """Of copies; of fragments it is about as much."""
+        """Estimates the share of replicas that would move. The share of fragments is similar."""
         before = self._members.map
         after = before.with_nodes(counted_nodes(nodes))
         groups = range(0, GROUP_COUNT, GROUP_COUNT // _SAMPLED_GROUPS)
@@ -148,7 +146,7 @@ class ClusterRepairBacklog(RepairBacklog):
 
 
 def locate_blobs(members: Members, own: CopyStore, blob_ids: Sequence[BlobId]) -> list[LocatedBlob]:
-    """Asks all nodes for some blobs. Blocks, for a bounded time for each node."""
+    """Asks all nodes which of the blobs they hold. Blocks for a bounded time per node."""
     return [_locate(members, census) for census in take_census(own, members, blob_ids)]
 
 

@@ -1,4 +1,4 @@
-"""Reading a blob from a whole replica: here, or on another node."""
+"""Reads a replicated blob from the local replica or from another node."""
 
 from __future__ import annotations
 
@@ -15,19 +15,20 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
 
 UNREADABLE: Final = (CorruptionError, DeviceError, FileNotFoundError)
-"""The failures of a replica for which another one stands in."""
+"""The errors after which a read fails over to another replica."""
 
 
 def open_copy(others: list[Member], blob_id: BlobId, trouble: Exception) -> BlobReader:
-    """Opens the copy of the first of `others` that has one, and takes those asked off the list.
+    """Opens the first replica found on `others`, and removes the queried nodes from that list.
 
     Args:
-        others: the nodes that may be asked.
-        trouble: why the copy that was asked for before can't be read.
+        others: The nodes that may be queried.
+        trouble: The error that made the previous replica unreadable.
 
     Raises:
-        DeviceUnavailableError: no answering node has one, and another doesn't answer.
-        FileNotFoundError, CorruptionError, DeviceError: `trouble`, where all have answered.
+        DeviceUnavailableError: No reachable node has a replica, and a node is unreachable.
+        FileNotFoundError, CorruptionError, DeviceError: `trouble` is raised again if all nodes
+            responded.
     """
     silent: list[str] = []
     while others:
@@ -48,7 +49,7 @@ def open_copy(others: list[Member], blob_id: BlobId, trouble: Exception) -> Blob
 
 
 class ReplicatedReader:
-    """A `BlobReader` that goes on with another replica where one can't be read any more."""
+    """A `BlobReader` that fails over to another replica when a read fails."""
 
     __slots__ = ("_blob_id", "_others", "_reader", "size_bytes")
 
@@ -73,7 +74,7 @@ class ReplicatedReader:
         try:
             return self._reader.read_cached(offset, size_bytes)
         except (CorruptionError, DeviceError):
-            return None  # `read` finds a copy, or says so
+            return None  # `read` fails over or raises the error.
 
     def close(self) -> None:
         """See `BlobReader.close`."""
@@ -81,9 +82,7 @@ class ReplicatedReader:
 
 
 class _RemoteReader:
-    """A `BlobReader` of another node's copy. A reader that goes on where the last read ended gets
-    more at once than was asked for, and has it at hand.
-    """
+    """A `BlobReader` for a replica on another node. Sequential reads trigger read-ahead."""
 
     __slots__ = ("_ahead", "_ahead_offset", "_blob_id", "_member", "_next_offset", "size_bytes")
 
@@ -137,13 +136,14 @@ class _RemoteReader:
 
 
 class LocalBlobs:
-    """The blobs of this node alone, as the scrubber reads them. One that isn't here is unavailable,
-    as one on a lost device is: it has replicas elsewhere, and `rucket.cluster.blobs.replica_repair`
-    finds and fetches what is missing. A node that is being filled lacks nearly everything, and
-    nothing is wrong with it.
+    """The scrubber's view of the local blobs.
+
+    A blob that is not stored locally is reported as unavailable, like a blob on a lost device. The
+    blob has replicas elsewhere, and `rucket.cluster.blobs.replica_repair` fetches missing blobs. A
+    new node lacks almost all blobs, which is not a sign of corruption.
 
     Args:
-        is_whole: whether blobs have to be as large as their objects: a fragment isn't.
+        is_whole: Whether the caller needs complete blobs, which excludes fragments.
     """
 
     def __init__(self, own: BlobSource, *, is_whole: bool) -> None:

@@ -72,11 +72,11 @@ if TYPE_CHECKING:
     from rucket.store.wal.tail import LogTail
 
     NamedBlobs = Callable[[bytes], Iterator[bytes]]
-    """The ids that rows name among those that begin with some bytes, in order."""
+    """Returns the referenced blob IDs with a given prefix, in order."""
 
 CURSOR_NAME: Final = "copies"
 TOGETHER_MAX: Final = 16
-"""So many small blobs are fetched at once."""
+"""The maximum number of small blobs that are fetched in parallel."""
 
 COMPARISON_INTERVAL_S: Final = 24 * 60 * 60.0
 
@@ -84,14 +84,14 @@ RETRY_S: Final = 10 * 60.0
 """The shortest time between comparisons that repeat an inconclusive one."""
 
 ON_ITS_WAY_MS: Final = 10_000
-"""A blob may come so long after its command; then it isn't fetched."""
+"""A blob may arrive this long after its command, so repair waits before fetching the blob."""
 
 LOST_AFTER_S: Final = 30.0
 """A blob is reported as lost after this time, because the index may not show its deletion yet."""
 
 MISSING_MAX: Final = 10_000
 NOTED_MAX: Final = 100_000
-"""So many blobs are known to be missing, or waited for, at a time: some MB."""
+"""The limits on the missing and pending blobs that are tracked, which take a few MB of memory."""
 
 _SAVE_INTERVAL_S: Final = 1.0
 _READ_SIZE_BYTES: Final = 1024 * 1024
@@ -103,12 +103,12 @@ _logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class RepairPorts:
-    """The ports of replica repair.
+    """The dependencies of replica repair.
 
     Attributes:
-        own: the blobs of this node alone.
-        index: for this use alone.
-        is_current: see `SurplusRemoval`.
+        own: The local blob store.
+        index: An index reader for exclusive use by repair.
+        is_current: See `SurplusRemoval`.
     """
 
     own: CopyStore
@@ -124,13 +124,13 @@ class RepairPorts:
 
 @dataclass(slots=True)
 class _Wanted:
-    """A blob that should be here.
+    """A blob that this node should hold.
 
     Attributes:
-        sequence_number: of the command that named it; 0 if a comparison has found it.
-        due_s: when it has had the time to come by itself.
-        size_bytes: of it, or of what is used of it; 0 if it isn't known yet.
-        lacked_since_s: since when the blob has been unrecoverable, or None.
+        sequence_number: The command that referenced the blob, or 0 if a comparison found the blob.
+        due_s: The time by which the blob should have arrived without repair.
+        size_bytes: The size of the blob or of its referenced part, or 0 if not yet known.
+        lacked_since_s: The time since which the blob has been unrecoverable, or None.
     """
 
     blob_id: BlobId
@@ -141,8 +141,9 @@ class _Wanted:
 
 
 class ReplicaRepairer:
-    """Gets what is missing, in steps: a `Compaction` of `rucket.jobs.compaction`. Blocks; one
-    thread at a time.
+    """Repairs missing blobs incrementally, as a `Compaction` of `rucket.jobs.compaction`.
+
+    Blocks, and is not thread-safe.
     """
 
     def __init__(self, ports: RepairPorts) -> None:
@@ -171,26 +172,24 @@ class ReplicaRepairer:
         self._passes = Passes(self._pass)
 
     def replace(self, blob_id: BlobId) -> None:
-        """Has a blob got again that was damaged, and isn't here any more. On any thread; doesn't
-        block.
-        """
+        """Queues the repair of a corrupt blob that was removed. Thread-safe and non-blocking."""
         self._taken_away.append(blob_id)
 
     def step(self) -> int:
-        """Does a bounded piece of work.
+        """Does a bounded amount of work.
 
         Returns:
-            How many bytes it has moved, or what it did instead comes to; 0 when there is nothing
-            to do now.
+            The number of bytes transferred, or the equivalent cost of other work. The result is 0
+                if there is currently no work.
 
         Raises:
-            CorruptionError: the log or rows can't be read.
-            StorageFullError, DeviceError: nothing can be written here.
+            CorruptionError: The log or the index is unreadable.
+            StorageFullError, DeviceError: The local devices cannot be written.
         """
         return self._passes.step()
 
     def _pass(self) -> Iterator[int]:
-        """Looks at what is new, and fetches what can be."""
+        """Detects newly missing blobs and fetches the blobs that are available."""
         is_current = self._ports.is_current()
         self._follow_changes(is_current=is_current)
         is_at_end = self._read_log()
@@ -231,18 +230,18 @@ class ReplicaRepairer:
         placement = self._compared_map.fingerprint if is_counted else None
         self._ports.observer.is_missing(len(self._missing), size_bytes, placement)
 
-    # --- what the log names
+    # --- Blobs referenced by the log
 
     def _read_log(self) -> bool:
-        """Notes the blobs of some commands. Returns whether it has read all applied commands."""
+        """Queues the blobs of the next commands. Returns whether all applied commands are read."""
         with self._ports.index.snapshot() as snapshot:
             applied, _ = applied_position(snapshot)
         if self._position is None:
             self._position = self._first_position(applied)
-            self._save_cursor()  # the log is kept for us from now on
+            self._save_cursor()  # The cursor retains the log from now on.
         try:
             for entry in self._next_entries(self._position, applied):
-                # Stamps stay ahead of a clock that has gone back.
+                # HLC timestamps stay ahead of a wall clock that was set back.
                 age_ms = self._ports.clock.wall_ms() - physical_ms_of(entry.hlc)
                 due_s = self._ports.clock.monotonic_s() + (ON_ITS_WAY_MS - max(0, age_ms)) / 1000
                 self._noted.extend(_named_by(entry, due_s))
@@ -251,7 +250,7 @@ class ReplicaRepairer:
             _logger.warning("%s: replica repair compares all blobs instead", error)
             self._position = applied
             self._compare_anew()
-        # Until all is compared, something may be missing unnoticed.
+        # Until the comparison is complete, missing blobs may be undetected.
         self._ports.observer.is_behind_by(applied - self._position + (not self._has_compared_all))
         return applied == self._position
 
@@ -260,7 +259,7 @@ class ReplicaRepairer:
         self._has_compared_all = False
 
     def _next_entries(self, position: int, applied: int) -> Sequence[LogEntry]:
-        if applied < position:  # the log has lost its end, and goes on from there
+        if applied < position:  # The log lost its tail and continues from there.
             raise LogPositionLostError(position, applied + 1)
         if applied == position or len(self._noted) >= NOTED_MAX:
             return ()
@@ -275,7 +274,7 @@ class ReplicaRepairer:
         return applied if position is None else position
 
     def _save_cursor(self) -> None:
-        """Before the first command that isn't done with."""
+        """Saves the cursor at the position before the first unfinished command."""
         assert self._position is not None, "the log was looked at"
         now_s = self._ports.clock.monotonic_s()
         if now_s - self._saved_s < _SAVE_INTERVAL_S:
@@ -288,7 +287,7 @@ class ReplicaRepairer:
             self._saved_position, self._saved_s = position, now_s
 
     def _take_noted(self) -> Iterator[int]:
-        """Looks whether the blobs of commands have come, which had time to."""
+        """Checks whether the queued blobs that are due have arrived."""
         now_s = self._ports.clock.monotonic_s()
         while self._noted and self._noted[0].due_s <= now_s:
             if len(self._missing) >= MISSING_MAX:
@@ -339,10 +338,10 @@ class ReplicaRepairer:
     def _is_named(self, blob_id: BlobId) -> bool:
         return any(True for _ in self._ports.named_blobs(blob_id))
 
-    # --- what rows name
+    # --- Blobs referenced by the index
 
     def _compare(self) -> Iterator[int]:
-        """Goes on comparing, as long as there is room for what is missing."""
+        """Continues the comparison until the list of missing blobs is full."""
         now_s = self._ports.clock.monotonic_s()
         if self._comparison is None:
             is_repeated = self._is_inconclusive and self._has_unverified
@@ -368,8 +367,9 @@ class ReplicaRepairer:
             yield _LOOK_COST_BYTES
 
     def _find_by_danger(self) -> Iterator[BlobId | None]:
-        """Missing blobs, first the ones whose replicas were on several absent nodes: there may be
-        more than can be held in memory.
+        """Yields the missing blobs, starting with blobs that had replicas on several down nodes.
+
+        The order matters because there may be more missing blobs than fit in memory.
         """
         members = self._ports.members
         away = {member.name for member in members.others if member.is_away}
@@ -380,8 +380,10 @@ class ReplicaRepairer:
         yield from self._find_unlisted(lambda _: True)
 
     def _find_unlisted(self, is_looked_for: Callable[[BlobId], bool]) -> Iterator[BlobId | None]:
-        """Referenced blobs that belong here and aren't listed, and all fragments, which may be
-        duplicates; None now and then, where there is nothing. Both lists are in order.
+        """Yields the referenced blobs that belong on this node but are not stored here.
+
+        All fragments are yielded too, because they may be duplicates. None is yielded periodically
+        to bound each step. The comparison relies on both listings being sorted.
         """
         prefixes = (bytes([first]) for first in range(256))
         every = (BlobId(each) for prefix in prefixes for each in self._ports.named_blobs(prefix))
@@ -399,11 +401,13 @@ class ReplicaRepairer:
                 wanted = next(named, None)
             yield None
 
-    # --- getting it
+    # --- Fetching
 
     def _fetch_missing(self) -> Iterator[int]:
-        """Tries each once, those first that fewest others have. Where there is no room to know of
-        more, and none can be got now, others have their turn: a comparison finds these again.
+        """Tries to repair each missing blob once, starting with the least redundant blobs.
+
+        If the list is full and no blob could be repaired, the list is cleared so that further blobs
+        get a turn. A later comparison finds the dropped blobs again.
         """
         missing_count = len(self._missing)
         all_missing = list(self._missing.values())
@@ -506,7 +510,7 @@ class ReplicaRepairer:
 
 
 def _named_by(entry: LogEntry, due_s: float) -> Iterator[_Wanted]:
-    """The blobs that a command was the first to name."""
+    """Yields the blobs that a command references for the first time."""
     command = decode_command(entry.payload)
     extents: Sequence[Extent] = ()
     match command:

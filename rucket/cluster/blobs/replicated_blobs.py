@@ -1,17 +1,16 @@
-"""The `Blobs` port in a cluster: blobs in replicas and fragments on several nodes.
+"""Implements the `Blobs` port for a cluster, with replicas and fragments on several nodes.
 
-::
+- `create` and `store_all` write to the local devices and to the other holders in parallel. The
+  write is acknowledged when enough replicas are durable, and the remaining replicas finish in the
+  background.
+- `create` sends one fragment of a large blob to each holder (`rucket.cluster.blobs.coded_blobs`).
+- `open` reads the local replica. If that replica is missing, corrupt or on a lost device, the read
+  fails over to another node.
+- `delete` removes the local replica and the replicas on all reachable nodes.
 
-    create, store_all ── own devices ───────────────┐ side by side; answered once enough have it
-                      └─ the others that keep it ───┘ durably, and the rest get it meanwhile
-    create, if large  ── a fragment to each that keeps one (`rucket.cluster.blobs.coded_blobs`)
-    open ── own copy ── missing, damaged, on a lost device ──> another member's
-    delete ── own copy, and those of all that can be reached
-
-A copied blob is born on the node that was asked to write it, and has its id from there; the others
-keep it under that. A node that was away gets what it missed later
-(`rucket.cluster.blobs.replica_repair`). Which devices there are, and which blobs are listed, is a
-matter of the own node.
+The node that receives a write assigns the blob ID, and the other nodes store their replicas under
+that ID. A node that was down fetches the missed blobs later
+(`rucket.cluster.blobs.replica_repair`). Device selection and blob listings are local to each node.
 """
 
 from __future__ import annotations
@@ -49,26 +48,30 @@ FRAGMENTS: Final = Profile(8, 4)
 
 @enum.unique
 class Level(enum.StrEnum):
-    """Replicas of a blob that are durable before its write is answered; the rest follow at once."""
+    """The number of replicas that must be durable before a write is acknowledged.
+
+    The remaining replicas are written in the background without delay.
+    """
 
     LOCAL = "local"
-    """That of the node that was asked."""
+    """Only the replica on the node that received the request."""
 
     REPLICATED = "replicated"
-    """More than half, and two at least. Of fragments, one more than are needed to read."""
+    """A majority of the replicas, and at least two. For fragments, one more than a read needs."""
 
     DURABLE = "durable"
-    """All."""
+    """All replicas or fragments."""
 
 
 @dataclass(frozen=True, slots=True)
 class Redundancy:
-    """How blobs are kept.
+    """The redundancy settings for blobs.
 
     Attributes:
-        level: that of a storage class which `levels` doesn't name.
-        fragments: of large blobs; None: they are copied as well. With fewer nodes there are fewer.
-        fragments_from_bytes: a blob is large from here on.
+        level: The level of storage classes that are not listed in `levels`.
+        fragments: The erasure coding profile of large blobs, or None to replicate large blobs too.
+            A cluster with fewer nodes uses fewer fragments.
+        fragments_from_bytes: The minimum size of an erasure-coded blob.
     """
 
     level: Level = Level.REPLICATED
@@ -85,10 +88,10 @@ DEFAULT: Final = Redundancy()
 
 
 class ReplicatedBlobs(Blobs):
-    """The blobs of the cluster, as a process of a node uses them.
+    """The cluster-wide blob store, as used by one process of a node.
 
     Args:
-        own: the blobs of this node alone.
+        own: The local blob store.
     """
 
     def __init__(
@@ -121,7 +124,7 @@ class ReplicatedBlobs(Blobs):
     def list_ids(self, after: BlobId | None, limit: int) -> list[tuple[BlobId, int]]:
         return self._own.list_ids(after, limit)
 
-    # --- writing
+    # --- Writing
 
     @override
     def create(
@@ -140,7 +143,7 @@ class ReplicatedBlobs(Blobs):
     def _create_coded(
         self, storage_class: str, size_bytes: int, device: int | None, level: Level
     ) -> BlobWriter | None:
-        """None where copies are what there is to be had, as while too many nodes are away."""
+        """Returns None if the blob must be replicated instead, as when too many nodes are down."""
         members, wanted = self._members, self._redundancy.fragments
         profile = wanted and members.map.profile_for(wanted)
         if profile is None:
@@ -158,7 +161,7 @@ class ReplicatedBlobs(Blobs):
         try:
             return writers.start(members, holders, needed_count)
         except (DeviceError, StorageFullError):
-            return None  # where copies go, it may be another device
+            return None  # Replication may choose another device.
 
     @override
     def store_all(
@@ -173,7 +176,7 @@ class ReplicatedBlobs(Blobs):
 
         def named(blob_ids: list[BlobId]) -> None:
             for quorum in quorums:
-                quorum.give_up()  # the device failed, and another one has taken them
+                quorum.give_up()  # The device failed, and another device took the blobs.
             quorums[:] = self._send_together(blob_ids, bodies, level)
 
         try:
@@ -188,7 +191,10 @@ class ReplicatedBlobs(Blobs):
     def _send_together(
         self, blob_ids: Sequence[BlobId], bodies: Sequence[Buffer], level: Level
     ) -> list[WriteQuorum]:
-        """Sends small blobs in one batch to all that keep the same: most are born side by side."""
+        """Sends small blobs in one batch per set of holders.
+
+        Blobs that are created together usually have the same holders.
+        """
         groups: dict[tuple[Member, ...], list[tuple[BlobId, Buffer]]] = {}
         for blob_id, body in zip(blob_ids, bodies, strict=True):
             groups.setdefault(tuple(self.keepers_of(blob_id)), []).append((blob_id, body))
@@ -204,7 +210,7 @@ class ReplicatedBlobs(Blobs):
     def _store_in_parts(
         self, storage_class: str, bodies: Sequence[Buffer], device: int | None
     ) -> list[BlobId]:
-        """The same for more than fits into a request."""
+        """Like `store_all`, for bodies that do not fit in a single request."""
         if len(bodies) > 1:
             half = len(bodies) // 2
             first = self.store_all(storage_class, bodies[:half], device)
@@ -218,8 +224,10 @@ class ReplicatedBlobs(Blobs):
             raise
 
     def keepers_of(self, blob_id: BlobId) -> list[Member]:
-        """The other nodes that get a replica of a new blob: those of its placement, and the next
-        ones for a node that is unwell, until it is back.
+        """Returns the other nodes that receive a replica of a new blob.
+
+        These are the holders according to the placement. While a holder is unhealthy, the next node
+        in the ranking substitutes for that holder.
         """
         ranked = self._members.of(self._members.map.ranked(blob_id))
         there = [member for member in ranked if not member.is_away]
@@ -230,7 +238,7 @@ class ReplicatedBlobs(Blobs):
         return (well + unwell)[: self._members.map.policy.copy_count - own_count]
 
     def _needed_count(self, level: Level) -> int:
-        """How many others have to have a copy."""
+        """Returns how many other nodes must store a replica."""
         copy_count = self._copy_count
         return {Level.LOCAL: 0, Level.REPLICATED: copy_count // 2, Level.DURABLE: copy_count - 1}[
             level
@@ -238,23 +246,23 @@ class ReplicatedBlobs(Blobs):
 
     @property
     def _copy_count(self) -> int:
-        """How many nodes a blob belongs on, this one among them."""
+        """The number of nodes that should hold a blob, including this node."""
         return min(self._members.map.policy.copy_count, len(self._members.others) + 1)
 
     def _refuse_if_too_few(self, level: Level) -> None:
-        """Before anything is written in vain."""
+        """Fails before any data is written if too few nodes are reachable."""
         there = [member for member in self._members.others if not member.is_away]
         if len(there) < self._needed_count(level):
             raise self.quorum_missed(level)
 
     def quorum_missed(self, level: Level) -> WriteQuorumError:
-        """The error of a write that too few nodes take."""
+        """Returns the error for a write that too few nodes have stored."""
         return WriteQuorumError(self._needed_count(level) + 1, self._copy_count)
 
     def quorum_for(
         self, blob_ids: Sequence[BlobId], keepers: Sequence[Member], level: Level
     ) -> WriteQuorum:
-        """Counts the copies of new blobs that others are about to get."""
+        """Creates the write quorum for new blobs that are about to be sent to `keepers`."""
         members = self._members
         names = [members.own, *(member.name for member in keepers)]
         return WriteQuorum(self._threads, blob_ids, members, names, self._needed_count(level) + 1)
@@ -262,10 +270,10 @@ class ReplicatedBlobs(Blobs):
     def await_enough(
         self, quorums: Sequence[WriteQuorum], blob_ids: Sequence[BlobId], level: Level
     ) -> None:
-        """Returns once enough other nodes have blobs that are durable here.
+        """Waits until enough other nodes have stored blobs that are already durable locally.
 
         Raises:
-            WriteQuorumError: too few have, and no node keeps them.
+            WriteQuorumError: Too few nodes stored the blobs. The blobs are removed from all nodes.
         """
         if all(quorum.wait() for quorum in quorums):
             return
@@ -284,7 +292,7 @@ class ReplicatedBlobs(Blobs):
     def delete_local(self, blob_id: BlobId) -> None:
         self._own.delete(blob_id)
 
-    # --- reading
+    # --- Reading
 
     @override
     def open(self, blob_id: BlobId) -> BlobReader:
@@ -309,7 +317,7 @@ class ReplicatedBlobs(Blobs):
 
 
 class _ReplicatedWriter(BlobWriter):
-    """Writes a blob here, and sends its replicas to other nodes."""
+    """Writes a blob locally and sends its replicas to other nodes."""
 
     def __init__(
         self, blobs: ReplicatedBlobs, own: BlobWriter, size_bytes: int | None, level: Level
@@ -335,7 +343,7 @@ class _ReplicatedWriter(BlobWriter):
     def write(self, data: Buffer) -> None:
         if self._own.blob_id is None:
             self._own.reserve()
-        self._send(bytes(data))  # which the caller may change while it is on its way
+        self._send(bytes(data))  # Copy, because the caller may reuse the buffer.
         self._own.write(data)
         if self._quorum is not None and self._quorum.is_hopeless:
             raise self._blobs.quorum_missed(self._level)
@@ -361,7 +369,7 @@ class _ReplicatedWriter(BlobWriter):
         for upload in self._uploads:
             upload.finish()
         blob_id = self._own.finish()
-        if self._quorum is None:  # an empty one
+        if self._quorum is None:  # The blob is empty.
             self._begin(blob_id)
             for upload in self._uploads:
                 upload.finish()

@@ -1,10 +1,13 @@
-"""pysyncobj, as far as it is used: the one module that knows names of it that aren't official.
+"""Adapts pysyncobj. This is the only module that uses private names of that library.
 
-It decides terms, votes, the leader, what each node is sent next, what is committed, and the
-voters. Its journal is ours, its transport is `rucket.cluster.consensus.guard`, and nothing of
-it that pickles, listens, dumps or starts a thread is ever used. Another version may have changed
-what is relied on here: before the pin moves, read what is new in its syncobj.py, and run
-`python -m tests.simulation.consensus` for some thousand seeds.
+pysyncobj decides terms, votes, the leader, the entries to send to each node, the commit index and
+the set of voters. Rucket supplies the Raft log and the transport
+(`rucket.cluster.consensus.guard`). The pickling, sockets, dumps and threads of pysyncobj are never
+used.
+
+Another version may change the internals that this module relies on. Before changing the pinned
+version, review the changes in syncobj.py and run `python -m tests.simulation.consensus` with a few
+thousand seeds.
 """
 
 from __future__ import annotations
@@ -32,7 +35,7 @@ if TYPE_CHECKING:
 
     from rucket.cluster.consensus.journal import Entry, Journal
 
-# Importing pysyncobj puts a function for Windows there, whatever the system is.
+# Importing pysyncobj replaces this function with a Windows version on every platform.
 socket.inet_ntop = _socket.inet_ntop
 
 ENGINE_VERSION: Final = "0.3.17"
@@ -44,19 +47,21 @@ _NEVER: Final = 1 << 60
 
 
 class BrokenPromiseError(OperatingError):
-    """pysyncobj was about to break what this node has promised others: the node stops instead,
-    and begins again with what its disk holds.
+    """pysyncobj was about to violate a Raft invariant.
+
+    The node stops instead, and restarts from the state on disk.
     """
 
 
 @dataclass(frozen=True, slots=True)
 class Timing:
-    """How patient nodes are.
+    """The Raft timeouts.
 
     Attributes:
-        heartbeat_s: a leader is heard of so often.
-        election_s: the shortest time without a leader after which anybody may want to be one.
-        replacement_s: a voter that is silent for so long is replaced, if there is another node.
+        heartbeat_s: The interval between the leader's heartbeats.
+        election_s: The minimum time without a leader before a node starts an election.
+        replacement_s: A voter that is silent for this long is replaced, if another node is
+            available.
     """
 
     heartbeat_s: float = 0.15
@@ -65,7 +70,7 @@ class Timing:
 
 
 class Peer(Node):  # type: ignore[misc]  # it has no types
-    """A node. Its hash is the same in each process, and so is every order that rests on it."""
+    """A node whose hash is the same in every process, so that iteration order is deterministic."""
 
     def __init__(self, name: str) -> None:
         super().__init__(name)
@@ -76,7 +81,7 @@ class Peer(Node):  # type: ignore[misc]  # it has no types
 
 
 class _Commands:
-    """Stands where pysyncobj has pickle: it meets nothing but changes of the voters."""
+    """Replaces pickle in pysyncobj, which only needs to decode membership changes."""
 
     @staticmethod
     def loads(data: bytes) -> tuple[str, ...]:
@@ -88,24 +93,24 @@ class _Commands:
 
 
 class _Random:
-    """Stands where pysyncobj has the module random."""
+    """Replaces the `random` module in pysyncobj."""
 
     def __init__(self, random: Callable[[], float]) -> None:
         self.random = random
 
 
 class _Poller:
-    """Stands where pysyncobj looks at its sockets in each tick: it has none."""
+    """Replaces the socket poller that pysyncobj calls in each tick. There are no sockets."""
 
     def poll(self, timeout_s: float) -> None:
         pass
 
 
 def check_engine() -> None:
-    """Returns if the version of pysyncobj is installed that this was made for.
+    """Checks that the supported version of pysyncobj is installed.
 
     Raises:
-        OperatingError: it is another one.
+        OperatingError: Another version is installed.
     """
     if VERSION != ENGINE_VERSION:
         raise OperatingError(
@@ -115,20 +120,20 @@ def check_engine() -> None:
 
 
 def prepare(monotonic_s: Callable[[], float], random: Callable[[], float]) -> None:
-    """Has pysyncobj go by this clock and this randomness from now on, in the whole process.
+    """Patches pysyncobj, for the whole process, to use the given clock and random source.
 
     Raises:
-        OperatingError: as `check_engine`.
+        OperatingError: See `check_engine`.
     """
     engine: Any = pysyncobj.syncobj
     check_engine()
-    engine.createJournal = lambda journal: journal  # `SyncObjConf.journalFile` is the journal
+    engine.createJournal = lambda journal: journal  # `journalFile` holds the Raft log object.
     engine.createPoller = lambda _: _Poller()
     engine.pickle = _Commands
-    engine.PIPE_NOTIFIER_ENABLED = False  # a pipe for each SyncObj, never closed
+    engine.PIPE_NOTIFIER_ENABLED = False  # Each SyncObj would leak a pipe.
     engine.monotonicTime = monotonic_s
     engine.random = _Random(random)
-    logging.getLogger("pysyncobj.serializer").disabled = True  # it misses a dump that we don't want
+    logging.getLogger("pysyncobj.serializer").disabled = True  # Dumps are absent on purpose.
 
 
 def make_engine(
@@ -139,21 +144,21 @@ def make_engine(
     transport: Transport,
     on_role: Callable[[int, int], None],
 ) -> Any:
-    """A SyncObj for a node that has applied its log up to `applied`."""
+    """Creates the SyncObj of a node that has applied its log up to `applied`."""
     conf = SyncObjConf(
         autoTick=False,
         journalFile=_JournalView(journal),
-        appendEntriesUseBatch=False,  # sends at once; an entry is a batch already
+        appendEntriesUseBatch=False,  # Send immediately. An entry is already a batch.
         appendEntriesPeriod=timing.heartbeat_s,
-        appendEntriesBatchSizeBytes=2 * COMMAND_SIZE_BYTES_MAX,  # never in fragments
+        appendEntriesBatchSizeBytes=2 * COMMAND_SIZE_BYTES_MAX,  # Never split an entry.
         raftMinTimeout=timing.election_s * 0.5,
-        raftMaxTimeout=timing.election_s * 0.9,  # over when the guard's is: that one decides
-        leaderFallbackTimeout=timing.election_s,  # check quorum (thesis §6.2)
+        raftMaxTimeout=timing.election_s * 0.9,  # Expires before the guard's deciding timer.
+        leaderFallbackTimeout=timing.election_s,  # Check quorum (thesis §6.2).
         connectionTimeout=timing.election_s,
         commandsWaitLeader=False,
         logCompactionMinEntries=_NEVER,
         logCompactionMinTime=_NEVER,
-        dynamicMembershipChange=False,  # a change counts once it is applied, as in etcd
+        dynamicMembershipChange=False,  # As in etcd, a change takes effect when applied.
         onStateChanged=on_role,
     )
     others = [Peer(other) for other in sorted(journal.members_at(applied)) if other != name]
@@ -164,35 +169,37 @@ def make_engine(
 
 
 def is_leader(engine: Any) -> bool:
-    """Whether the node leads, as far as it knows."""
+    """Returns whether the node believes itself to be the leader."""
     return bool(engine._isLeader())  # noqa: SLF001
 
 
 def leader_of(engine: Any) -> str | None:
-    """The leader, as far as this node knows."""
+    """Returns the leader that this node knows of, or None."""
     leader = engine._getLeader()  # noqa: SLF001
     return None if leader is None else str(leader.id)
 
 
 def confirmed_indexes(engine: Any) -> dict[str, int]:
-    """Up to which entry the leader knows each of the others to have the log."""
+    """Returns the leader's match index for each other node."""
     status, prefix = engine.getStatus(), "match_idx_server_"
     return {key.removeprefix(prefix): status[key] for key in status if key.startswith(prefix)}
 
 
 def propose(engine: Any, command: bytes) -> None:
-    """Has a leader add an entry in its next tick."""
+    """Makes the leader append an entry in the next tick."""
     engine._applyCommand(command[1:], None, command[0])  # noqa: SLF001
 
 
 def is_change(command: bytes) -> bool:
-    """Whether an entry changes the voters."""
+    """Returns whether an entry is a membership change."""
     return command[:1] == CHANGE
 
 
 class _JournalView(EngineJournal):  # type: ignore[misc]  # it has no types
-    """The journal as pysyncobj sees it. It refuses what no node may do, whatever the reason: take
-    back what is committed, vote twice, go back in time.
+    """Adapts the Raft log to pysyncobj and enforces the Raft invariants.
+
+    The adapter refuses to truncate committed entries, to vote twice in a term, and to return to an
+    older term.
     """
 
     def __init__(self, journal: Journal) -> None:
@@ -216,7 +223,7 @@ class _JournalView(EngineJournal):  # type: ignore[misc]  # it has no types
     @override
     def __getitem__(self, item: int | slice) -> Entry | list[Entry]:
         if isinstance(item, slice) and item.stop is None:
-            # Else all that a node lacks would be copied for every message to it.
+            # Without a limit, every message would copy all entries that the follower lacks.
             return self._journal.entries[item.start : item.start + _ENTRIES_PER_MESSAGE_MAX]
         return self._journal.entries[item]
 

@@ -1,10 +1,10 @@
-"""The commands of the replicated log, as consensus sees them. Pure.
+"""Encodes the entries of the Raft log. No I/O.
 
-The first byte says what one is, and the first two are pysyncobj's own.
+The first byte is the entry type. pysyncobj defines types 1 and 2.
 
-    1 nothing: a new leader begins its term with it
-    2 a change of the voters: "add NAME" or "rem NAME"
-    16 a batch of commands: hlc u64, how many there are u32, then each with its size before it, u32
+|    1   no-op, with which a new leader begins its term
+|    2   membership change: "add NAME" or "rem NAME"
+|    16  batch: hlc u64, command count u32, then each command with a u32 size prefix
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _SIZE = struct.Struct("<I")
 
 
 def encode_batch(hlc: int, payloads: Sequence[bytes]) -> bytes:
-    """A batch of commands, which a leader took at a time."""
+    """Encodes a batch of commands that the leader accepted at time `hlc`."""
     pieces = [_BATCH_START.pack(BATCH, hlc, len(payloads))]
     for payload in payloads:
         pieces += (_SIZE.pack(len(payload)), payload)
@@ -34,15 +34,15 @@ def encode_batch(hlc: int, payloads: Sequence[bytes]) -> bytes:
 
 
 def command_count(command: bytes) -> int:
-    """How many commands an entry adds to the log of commands."""
+    """Returns how many commands an entry adds to the WAL."""
     return _BATCH_START.unpack_from(command)[2] if command[:1] == BATCH else 0
 
 
 def decode_batch(command: bytes) -> tuple[int, list[bytes]]:
-    """Time and commands of a batch; none of anything else.
+    """Returns the timestamp and the commands of a batch. Other entries have no commands.
 
     Raises:
-        CorruptionError: it isn't whole.
+        CorruptionError: The batch is truncated or malformed.
     """
     if command[:1] != BATCH:
         return 0, []
@@ -61,11 +61,11 @@ def decode_batch(command: bytes) -> tuple[int, list[bytes]]:
 
 
 def encode_change(what: str, member: str) -> bytes:
-    """A change of the voters: `what` is add or rem."""
+    """Encodes a membership change. `what` is "add" or "rem"."""
     return CHANGE + f"{what} {member}".encode()
 
 
 def members_after(members: frozenset[str], command: bytes) -> frozenset[str]:
-    """The voters after a change of them."""
+    """Returns the voters after a membership change."""
     what, member = command[1:].decode().split(" ")
     return members | {member} if what == "add" else members - {member}

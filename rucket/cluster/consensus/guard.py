@@ -1,14 +1,12 @@
-"""The guard between pysyncobj and the other nodes: it lets through messages that pysyncobj handles
-rightly, and corrects the rest.
+"""Filters and corrects the messages between pysyncobj and the other nodes.
 
 ::
 
-    messages in ─> Guard ─> pysyncobj ─> one tick ─> entries out ─> sync ─> all else out ─> apply
+|    messages in ─> Guard ─> pysyncobj ─> one tick ─> entries out ─> sync ─> all else out ─> apply
 
-As it comes, pysyncobj cuts off committed entries, counts votes and acknowledgements that don't
-count, and disturbs a group whenever a node comes back. Each rule here has its section of
-Ongaro & Ousterhout, "In Search of an Understandable Consensus Algorithm" (extended, 2014), or of
-Ongaro's thesis (2014).
+Without the guard, pysyncobj truncates committed entries, counts invalid votes and acknowledgements,
+and disrupts the group whenever a node returns. Each rule cites a section of Ongaro & Ousterhout,
+"In Search of an Understandable Consensus Algorithm" (extended, 2014), or of Ongaro's thesis (2014).
 """
 
 from __future__ import annotations
@@ -45,13 +43,15 @@ if TYPE_CHECKING:
     from rucket.cluster.consensus.journal import Journal
 
 UNACKNOWLEDGED_BYTES_MAX: Final = 32 * 1024 * 1024
-"""A node that is so much behind with its answers is sent nothing more until it has caught up."""
+"""Replication to a node pauses when this many bytes are unacknowledged, until the node catches
+up.
+"""
 
 _RETRY_S: Final = 0.5
 
 
 class GuardedMember(Protocol):
-    """The node, as the guard needs it."""
+    """The interface of the local node that the guard needs."""
 
     name: str
     journal: Journal
@@ -63,21 +63,21 @@ class GuardedMember(Protocol):
 
     @property
     def applied(self) -> int:
-        """The newest entry that is applied."""
+        """The index of the last applied entry."""
         ...
 
     @property
     def may_lead(self) -> bool:
-        """Whether it is a voter."""
+        """Whether the node is a voter."""
         ...
 
 
 @dataclass(slots=True)
 class _Held:
-    """A node that pysyncobj believes to be away, so that it sends it nothing.
+    """A paused node. pysyncobj considers the node disconnected and sends nothing to the node.
 
     Attributes:
-        greeting: what it is sent meanwhile, as often as a heartbeat.
+        greeting: The message that the node receives in place of each heartbeat.
     """
 
     since_s: float
@@ -88,7 +88,7 @@ class _Held:
 
 @dataclass(slots=True)
 class _Sent:
-    """Messages that a node hasn't answered yet: the last index and the size of each."""
+    """The last index and the size of each message that a node has not yet acknowledged."""
 
     messages: deque[tuple[int, int]] = field(default_factory=deque)
     size_bytes: int = 0
@@ -96,7 +96,7 @@ class _Sent:
 
 @dataclass(slots=True)
 class _Read:
-    """A read that waits until the leader knows that it still leads."""
+    """A read that waits for a majority to confirm this node's leadership."""
 
     round_number: int
     term: int
@@ -106,12 +106,12 @@ class _Read:
 
 
 class Guard(Transport):  # type: ignore[misc]  # it has no types
-    """The transport of pysyncobj.
+    """The transport for pysyncobj.
 
     Attributes:
-        early: messages that may go before what the step has changed is durable.
-        late: those that must not.
-        leases: of nodes that read without a question to the leader.
+        early: Messages that may be sent before the step's changes are durable.
+        late: Messages that must wait until the step's changes are durable.
+        leases: The read leases of nodes that read without contacting the leader.
     """
 
     def __init__(self, member: GuardedMember) -> None:
@@ -120,7 +120,7 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         self.late: list[tuple[str, Message]] = []
         self._member, self._journal = member, member.journal
         self._reachable: set[str] = set()
-        self._is_open = False  # whether pysyncobj believes anybody to be connected
+        self._is_open = False  # Whether pysyncobj sees any peer as connected.
         self._contact_s = -1e9
         self._deadline_s = 0.0
         self._pre_votes: set[str] | None = None
@@ -130,11 +130,11 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         self.leases = Leases(member.clock_s)
         self._acknowledged = 0
         self.last_leader = ""
-        self._attempts: dict[str, int] = {}  # at each node; then that of the message in hand
+        self._attempts: dict[str, int] = {}  # Per node. `_attempt` is the current message's.
         self._attempt = 0
         self._held: dict[str, _Held] = {}
         self._sent: dict[str, _Sent] = {}
-        self._answered_s: dict[str, float] = {}  # when each node last answered this leader
+        self._answered_s: dict[str, float] = {}  # The time of each node's last response.
         self._round_number = 0
         self._reads: list[_Read] = []
         self.postpone()
@@ -152,24 +152,24 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
     def _is_majority(self, count: int) -> bool:
         return count * 2 > len(self._member.engine.otherNodes) + 1
 
-    # --- out
+    # --- Outgoing messages
     @override
     def send(self, node: Peer, message: dict[str, Any]) -> bool:
-        """Called by pysyncobj."""
+        """Translates and queues a message from pysyncobj."""
         name = node.id
         match message["type"]:
             case "append_entries" if "serialized" in message:
                 self._hold(name, Confirm(0), is_behind=True)
                 self.early.append((name, Behind()))
             case "append_entries" if message["prevLogIdx"] is not None:
-                # A leader's own disk may lag behind (thesis §10.2.1): the next tick counts it.
+                # The leader may sync in parallel (thesis §10.2.1). The next tick counts its log.
                 request = self._append_message(name, message)
                 self.early.append((name, request))
                 self._watch_unacknowledged(name, request)
             case "next_node_idx":
                 self.late.append((name, self._answer_message(message)))
             case "request_vote":
-                self.postpone()  # as pysyncobj does
+                self.postpone()  # pysyncobj resets its timer too.
                 index, term = message["last_log_index"], message["last_log_term"]
                 if self._is_transfer:
                     self._transfer_term = message["term"]
@@ -181,7 +181,7 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
             case "timeout_now":
                 self.late.append((name, TimeoutNow(message["term"])))
             case _:
-                pass  # commands are forwarded by ourselves
+                pass  # Rucket forwards commands itself.
         return True
 
     def _append_message(self, name: str, message: dict[str, Any]) -> AppendEntries:
@@ -196,17 +196,20 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         )
 
     def _answer_message(self, message: dict[str, Any]) -> Appended:
-        """A voter that refuses says that what is committed matches surely. pysyncobj goes back one
-        entry for each message, and forward again with each that was under way: under load it never
-        arrives.
+        """Builds the response to AppendEntries. A rejection points to the commit index.
+
+        Committed entries are certain to match. pysyncobj alone would step back one entry per
+        rejection and forward again for each message in flight, and would never converge under load.
         """
         matches = message["success"]
         last = self._acknowledged if matches else self._journal.commit_index
         return Appended(last + 1, matches, message["reset"], self._attempt)
 
     def _watch_unacknowledged(self, name: str, request: AppendEntries) -> None:
-        """Holds a node back that has too much to answer. Its answers may get lost with its link to
-        this node, so it is asked meanwhile whether it has the last entry that it was sent.
+        """Pauses replication to a node that has too much unacknowledged data.
+
+        The node's responses may be lost with the connection. A paused node is therefore probed for
+        the last entry that was sent.
         """
         if not request.entries:
             return
@@ -240,9 +243,9 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         if message.is_reset or sent.size_bytes <= UNACKNOWLEDGED_BYTES_MAX // 2:
             self._release(name)
 
-    # --- in
+    # --- Incoming messages
     def receive(self, name: str, term: int, message: Message) -> None:
-        """Takes a message of another node, which is in `term`."""
+        """Handles a message from another node whose current term is `term`."""
         match message:
             case AppendEntries():
                 self._on_append_entries(name, message)
@@ -265,24 +268,26 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
             case Confirmed():
                 self._on_confirmed(name, message, term)
             case _:
-                pass  # not for consensus
+                pass  # Not a consensus message.
 
     def heard_leader(self, name: str, term: int) -> None:
-        """Takes note of a sign of life of the leader of a term."""
+        """Records contact with the leader of a term."""
         self._adopt(term)
         self.last_leader = name
         self._contact_s = self._member.clock_s()
         self.postpone()
 
     def _adopt(self, term: int) -> None:
-        """Has pysyncobj take a higher term, by a request that can't win its vote."""
+        """Makes pysyncobj adopt a higher term, through a vote request that cannot be granted."""
         if term > self._journal.term:
             request = {"type": "request_vote", "term": term, "last_log_index": 0}
             self._onMessageReceived(Peer(""), request | {"last_log_term": -1})
 
     def _on_append_entries(self, name: str, message: AppendEntries) -> None:
-        """Figure 2, AppendEntries, 2 to 5: only a conflict truncates, and no more is committed than
-        is known to match. pysyncobj truncates always, and commits up to the log's end.
+        """Applies rules 2 to 5 of AppendEntries in figure 2.
+
+        Only a conflict truncates the log, and only entries that are known to match are committed.
+        pysyncobj alone would always truncate, and would commit up to the end of the log.
         """
         if message.term < self._journal.term:
             self.late.append((name, HigherTerm()))
@@ -323,13 +328,13 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         previous, previous_term = message.previous_index, message.previous_term
         last, commit_index = previous + len(entries), message.commit_index
         is_there = True
-        if journal.is_founded and previous < journal.first_index:  # applied here, so it matches
+        if journal.is_founded and previous < journal.first_index:  # Applied entries always match.
             entries = entries[journal.first_index - previous :]
             previous = min(last, journal.first_index)
             if previous < journal.first_index:
                 previous = last = journal.first_index
         elif not self._has_previous(message):
-            is_there, previous_term = False, -1  # pysyncobj refuses it
+            is_there, previous_term = False, -1  # Make pysyncobj reject the message.
         if is_there:
             known = 0
             while known < len(entries) and self._has_entry(entries[known]):
@@ -349,7 +354,7 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         }
 
     def _on_appended(self, name: str, message: Appended, term: int) -> None:
-        """Acknowledgements of another term, from beyond the log's end, or of strangers: dropped."""
+        """Drops acknowledgements from another term, beyond the log's end, or from non-members."""
         if term > self._journal.term:
             self._adopt(term)
         elif (
@@ -364,13 +369,13 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
                 self._release(name)
 
     def caught_up(self) -> None:
-        """Tells the leader that this node has what it was behind with."""
+        """Tells the leader that this node has caught up."""
         next_index = self._journal.commit_index + 1
         answer = Appended(next_index, matches=True, is_reset=True, attempt=self._attempt)
         self.late.append((self.last_leader, answer))
 
     def answering(self) -> set[str]:
-        """The nodes that have answered this leader within the shortest election."""
+        """Returns the nodes that responded to this leader within the minimum election timeout."""
         since_s = self._member.clock_s() - self._member.timing.election_s
         return {name for name, answered_s in self._answered_s.items() if answered_s >= since_s}
 
@@ -381,18 +386,20 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         self._count(name, message.next_index, is_reset=message.is_reset, counts=counts)
 
     def _count(self, name: str, next_index: int, *, is_reset: bool, counts: bool) -> None:
-        """Tells pysyncobj that a node lives, and what it has, if that counts."""
+        """Reports a node's liveness to pysyncobj, and the node's match index if `counts` is set."""
         message = {"type": "next_node_idx", "next_node_idx": next_index}
         self._onMessageReceived(Peer(name), message | {"success": counts, "reset": is_reset})
 
     def count_confirmed(self) -> None:
-        """Has pysyncobj count what it wasn't to commit before nodes with a lease confirmed it."""
+        """Passes on the acknowledgements that were held back for the lease holders."""
         for name, index in self.leases.countable():
             if self._is_member(name):
                 self._count(name, index + 1, is_reset=False, counts=True)
 
     def _is_new_answer(self, name: str, message: Appended) -> bool:
-        """Of many messages under way that are refused, the first starts a new attempt."""
+        """Ignores repeated rejections. Only the first rejection of an attempt starts a new
+        attempt.
+        """
         if message.is_reset and not message.matches:
             if message.attempt < self._attempts.get(name, 0):
                 return False
@@ -400,9 +407,11 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         return True
 
     def _on_request_vote(self, name: str, message: RequestVote) -> None:
-        """Thesis §4.2.3: a voter that hears from a leader doesn't help to replace it. §5.4.1: no
-        vote for a log that lacks what this node has confirmed; pysyncobj sees only entries that are
-        here.
+        """Handles a vote request.
+
+        A voter that is in contact with a leader does not help to replace that leader (thesis
+        §4.2.3). A candidate gets no vote if its log lacks an entry that this node has acknowledged
+        (§5.4.1). pysyncobj only checks the entries that are still stored.
         """
         if not (self._may_elect() or message.is_transfer):
             return
@@ -420,12 +429,14 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
             )
 
     def hears_leader(self) -> bool:
-        """Whether this node leads, or has heard of the leader lately."""
+        """Returns whether this node is the leader or has recently heard from the leader."""
         silence_s = self._member.clock_s() - self._contact_s
         return self._is_leader or silence_s < self._member.timing.election_s
 
     def hears_leader_now(self) -> bool:
-        """Whether this node leads, or has heard of the leader within two heartbeats."""
+        """Returns whether this node is the leader or heard from the leader within two
+        heartbeats.
+        """
         silence_s = self._member.clock_s() - self._contact_s
         return self._is_leader or silence_s < 2 * self._member.timing.heartbeat_s
 
@@ -433,7 +444,7 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         return not self.hears_leader() and self.leases.may_elect
 
     def _on_vote(self, name: str, message: Vote) -> None:
-        """§5.2: one vote for each voter and term; pysyncobj counts messages."""
+        """Counts one vote per voter and term (§5.2). pysyncobj alone would count duplicates."""
         if self._voters[0] != message.term:
             self._voters = (message.term, set())
         if name not in self._voters[1] and self._is_member(name):
@@ -444,14 +455,14 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
                 self.leases.follows(voter)
 
     def _on_timeout_now(self, name: str, message: TimeoutNow) -> None:
-        """Thesis §3.10."""
+        """Starts an election for a leadership transfer (thesis §3.10)."""
         is_leader = name == leader_of(self._member.engine)
         if message.term == self._journal.term and is_leader and self._has_confirmed_entries:
             self._is_transfer = True
             self._onMessageReceived(Peer(name), {"type": "timeout_now", "term": message.term})
             self._open()
 
-    # --- elections: pysyncobj campaigns only while it believes that anybody is connected
+    # --- Elections. pysyncobj campaigns only while it considers some peer connected.
     def _open(self) -> None:
         self._is_open = True
         for name in sorted(self._reachable):
@@ -465,11 +476,11 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
             self._onNodeDisconnected(Peer(name))
 
     def role_changed(self, *, leads: bool) -> None:
-        """Pysyncobj has become a leader, or is one no more."""
+        """Called when pysyncobj gains or loses leadership."""
         if leads:
             journal = self._journal
             is_transfer = self._transfer_term == journal.term
-            # The leader before may have added a voter that this node doesn't know to vote.
+            # The previous leader may have added a voter that is not yet applied here.
             voters = journal.members_at(journal.last_index).union(self._others())
             others = voters - {self._member.name}
             self.leases.begin_term(journal.commit_index, others, is_transfer=is_transfer)
@@ -478,13 +489,13 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
             self._close()
 
     def connected(self, name: str) -> None:
-        """Another node can be talked to."""
+        """Records that a node has become reachable."""
         self._reachable.add(name)
         if self._is_open:
             self._onNodeConnected(Peer(name))
 
     def disconnected(self, name: str) -> None:
-        """It can't any more; what was sent to it may be lost."""
+        """Records that a node is unreachable. Messages in flight may be lost."""
         self._reachable.discard(name)
         self._held.pop(name, None)
         self._sent.pop(name, None)
@@ -492,13 +503,16 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         self._onNodeDisconnected(Peer(name))
 
     def postpone(self) -> None:
-        """Gives the leader, or who is about to be one, another while."""
+        """Resets the election timer."""
         reluctance = 2 if self._member.is_reluctant else 1
         patience_s = self._member.timing.election_s * (reluctance + self._member.random())
         self._deadline_s = self._member.clock_s() + patience_s
 
     def campaign_in_time(self) -> None:
-        """Thesis §9.6, pre-vote: no new term unless a majority would give its vote."""
+        """Starts a pre-vote when the election timer expires (thesis §9.6).
+
+        A new term begins only if a majority would grant its vote.
+        """
         member = self._member
         if self._is_leader or member.clock_s() < self._deadline_s:
             return
@@ -513,7 +527,9 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
 
     @property
     def _has_confirmed_entries(self) -> bool:
-        """Whether this node could give itself its vote: it may have dropped entries (§5.4.1)."""
+        """Whether this node could vote for itself, although entries may have been dropped
+        (§5.4.1).
+        """
         return self._journal.last_position >= self._journal.vote_floor
 
     def _on_request_pre_vote(self, name: str, message: RequestPreVote, term: int) -> None:
@@ -536,19 +552,21 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
     def _campaign_if_wanted(self) -> None:
         if self._pre_votes is not None and self._is_majority(len(self._pre_votes)):
             self._pre_votes = None
-            if self._may_elect():  # it may have heard of the leader since it asked
+            if self._may_elect():  # The leader may have been in contact since the pre-vote began.
                 self._open()
 
     def ticked(self) -> None:
-        """After a tick: one campaign for one pre-vote."""
+        """Called after each tick. Ensures that a pre-vote leads to only one campaign."""
         if self._is_open and not self._is_leader:
             self._close()
             self._is_transfer = False
 
-    # --- nodes that are sent nothing for a while
+    # --- Paused nodes
     def _hold(self, name: str, greeting: Message, *, is_behind: bool) -> None:
-        """Has pysyncobj believe that a node is away. A node that needs entries that are gone would
-        be sent, in a busy loop, what it can't use; a crowded one, ever more.
+        """Pauses replication to a node by reporting the node to pysyncobj as disconnected.
+
+        Otherwise, a node that needs compacted entries would be sent unusable messages in a busy
+        loop, and an overloaded node would be sent ever more data.
         """
         now_s = self._member.clock_s()
         self._held[name] = _Held(now_s, now_s, greeting, is_behind)
@@ -559,9 +577,7 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
             self._onNodeConnected(Peer(name))
 
     def greet_held(self) -> None:
-        """Lets such nodes know of the leader all the same, and looks now and then whether one that
-        was behind still is.
-        """
+        """Sends heartbeats to the paused nodes, and periodically retries the nodes that lagged."""
         now_s, timing = self._member.clock_s(), self._member.timing
         for name, held in list(self._held.items()):
             if not self._is_leader or (held.is_behind and now_s - held.since_s > _RETRY_S):
@@ -570,18 +586,21 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
                 held.greeted_s = now_s
                 self.early.append((name, held.greeting))
 
-    # --- reads (thesis §6.4)
+    # --- Reads (thesis §6.4)
     def read(self, done: Callable[[int | None], None], asked_by: str = "", term: int = 0) -> None:
-        """Calls `done` with an entry up to which all is committed that was acknowledged before this
-        call, once a majority has said that this node leads still; with None if it doesn't.
+        """Calls `done` with a read index once a majority has confirmed this node's leadership.
 
-        A voter that asks is one voice: in this term when the read had begun, it had helped no later
-        leader to commit anything by then. Of three voters, the two are a majority already.
+        The read index covers every write that was acknowledged before this call. `done` receives
+        None if this node is not the leader.
+
+        A requesting voter counts toward the majority. That voter was in this term when the read
+        began, so it had not helped a later leader to commit anything. With three voters, the leader
+        and the requester already form a majority.
 
         Args:
-            done: is called once.
-            asked_by: the node that asks for it; empty if it is this one.
-            term: in which that one was when it asked.
+            done: Called exactly once.
+            asked_by: The requesting node, or an empty string for this node.
+            term: The requesting node's term at the time of the request.
         """
         if not self._knows_committed:
             done(None)
@@ -599,13 +618,14 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         self.early += [(other, Confirm(self._round_number)) for other in self._others()]
 
     def answers_at_once(self, asked_by: str, term: int) -> bool:
-        """Whether `read` would ask nobody else for that node."""
+        """Returns whether `read` can serve the requesting node without contacting other nodes."""
         return self._knows_committed and self._is_voice(asked_by, term) and self._is_majority(2)
 
     @property
     def _knows_committed(self) -> bool:
-        """Whether it leads, as far as it knows, and has committed an entry of its term: before that
-        it doesn't know what is committed.
+        """Whether this node is the leader and has committed an entry in its term.
+
+        Until then, a leader does not know the commit index.
         """
         journal = self._journal
         return self._is_leader and journal.term_at(journal.commit_index) == journal.term
@@ -621,14 +641,14 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
     def _on_confirmed(self, name: str, message: Confirmed, term: int) -> None:
         if term != self._journal.term or not self._is_member(name):
             return
-        # It lives: pysyncobj hears that from an answer that says nothing.
+        # An empty response tells pysyncobj that the node is alive.
         self._tell_next_index(name, Appended(1, matches=False, is_reset=False, attempt=0))
         for read in self._reads:
             if read.round_number <= message.round_number and read.term == term:
                 read.voices.add(name)
 
     def answer_reads(self) -> None:
-        """Tells callers that have waited long enough."""
+        """Completes the reads that have reached a majority or lost their leader."""
         waiting: list[_Read] = []
         for read in self._reads:
             if read.term != self._journal.term or not self._is_leader:

@@ -1,12 +1,12 @@
-"""The journal of a voter: entries, term, vote and commit index, which consensus needs after a
-restart.
+"""The Raft log and persistent state of a voter: entries, term, vote and commit index.
 
-All of it is in memory; each change is a record as well, and the records of one step are made
-durable together, before anybody hears of them (Raft §5.1, figure 2, "persistent state"). A commit
-index alone is worth no sync: a node that restarts hears of it again.
+The whole state is kept in memory, and each change also produces a record. The records of one step
+are made durable together, before any other node learns of them (Raft §5.1, figure 2, "persistent
+state"). A change of the commit index alone does not trigger a sync, because a restarted node learns
+the index again.
 
-Now and then a *mark* says all that the records before it have come to, so that those can go:
-`forget_before` names the mark with which the journal begins from then on.
+A periodic *mark* record summarizes all earlier records, so that they can be discarded.
+`forget_before` selects the mark at which the journal starts from then on.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _FINGERPRINT_DISTANCE_MAX: Final = 8
 
 
 class Entry(NamedTuple):
-    """An entry of the replicated log. The order is that of pysyncobj."""
+    """An entry of the Raft log. The field order matches pysyncobj."""
 
     command: bytes
     index: int  # type: ignore[assignment]  # nobody searches an entry
@@ -40,13 +40,13 @@ class Entry(NamedTuple):
 
 
 class Anchor(msgspec.Struct, frozen=True, array_like=True):
-    """A place in the replicated log, with what has to be known to go on from there.
+    """Snapshot metadata: a position in the Raft log with the state needed to continue from there.
 
     Attributes:
-        index: of the entry; 0 where there is none yet.
-        term: in which it was made.
-        sequence_number: of the last command up to there.
-        members: the voters, after it.
+        index: The index of the entry, or 0 if there is no entry yet.
+        term: The term of the entry.
+        sequence_number: The last command up to and including the entry.
+        members: The voters after the entry.
     """
 
     index: int
@@ -62,7 +62,7 @@ class _Added(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
 
 class _CutOff(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Entries from `index` on are gone."""
+    """Records that the entries from `index` onward were truncated."""
 
     index: int
 
@@ -77,7 +77,7 @@ class _Committed(msgspec.Struct, frozen=True, array_like=True, tag=4):
 
 
 class _Restarted(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """There are no entries but those to come behind an anchor."""
+    """Records that all entries were dropped and that the log continues after `anchor`."""
 
     anchor: Anchor
 
@@ -92,7 +92,7 @@ class _Marked(msgspec.Struct, frozen=True, array_like=True, tag=6):
 
 
 class _Forgotten(msgspec.Struct, frozen=True, array_like=True, tag=7):
-    """The journal begins with the mark that is this record."""
+    """Records that the journal starts at the mark with the given record number."""
 
     record_number: int
 
@@ -130,28 +130,28 @@ _decoder: msgspec.msgpack.Decoder[_Record] = msgspec.msgpack.Decoder(_Record)
 
 
 class Journal:
-    """The state, and the records that aren't durable yet.
+    """The in-memory Raft state, and the records that are not yet durable.
 
     Attributes:
-        incarnation: tells this journal from others that the same node may have had: a node that has
-            lost its vote must not vote again.
-        entries: those that are kept; the first one stands for what came before.
-        term: the newest one that this node knows.
-        voted_for: the candidate that got its vote in that term; empty for none.
-        commit_index: up to there it knows entries to be committed.
-        is_overtaken: whether the log of commands has got some elsewhere that this journal hasn't.
-            Then a command there says nothing about the entry that has its number here: that one may
-            be another, which was never committed.
-        known_record_number: of a record that other nodes have heard of, and that this journal
-            never had: it is an earlier state of itself, and no promise counts that is made by it.
-            0 as long as none has said so.
+        incarnation: Distinguishes this journal from earlier journals of the same node. A node that
+            has lost the record of its vote must not vote again.
+        entries: The retained entries. The first entry is a placeholder for the compacted prefix.
+        term: The newest term that this node knows.
+        voted_for: The candidate that received this node's vote in `term`, or an empty string.
+        commit_index: The highest index that is known to be committed.
+        is_overtaken: Whether the WAL has fetched commands that this journal lacks. A command in the
+            WAL then proves nothing about the entry with the same sequence number, which may be a
+            different, uncommitted entry.
+        known_record_number: The number of a record that other nodes have seen but that this journal
+            never contained, or 0 if no node has reported such a record. A nonzero value means that
+            the journal was rolled back, so its votes and acknowledgements are invalid.
     """
 
     def __init__(self) -> None:
         self.incarnation = ""
         self.term, self.voted_for, self.commit_index = 0, "", 0
         self.is_overtaken = False
-        self._dropped = (0, 0)  # term and index of the newest entry that was dropped
+        self._dropped = (0, 0)  # The term and index of the newest dropped entry.
         self.known_record_number = 0
         self.entries: list[Entry] = []
         self._sequence_numbers: list[int] = []
@@ -164,47 +164,48 @@ class Journal:
         self._unmarked_bytes = 0
         self._begin(Anchor(0, 0, 0, ()))
 
-    # --- what there is
+    # --- Queries
     @property
     def is_founded(self) -> bool:
-        """Whether it has ever been told where to begin."""
+        """Whether the journal has been bootstrapped with a starting position."""
         return self.first_index > 0
 
     @property
     def first_index(self) -> int:
-        """That of the entry before the first one that is kept."""
+        """The index of the entry that precedes the first retained entry."""
         return self.entries[0].index
 
     @property
     def last_index(self) -> int:
-        """That of the newest entry."""
+        """The index of the newest entry."""
         return self.entries[-1].index
 
     @property
     def last_term(self) -> int:
-        """That in which the newest entry was made."""
+        """The term of the newest entry."""
         return self.entries[-1].term
 
     @property
     def last_position(self) -> tuple[int, int]:
-        """Term and index of the newest entry, by which logs are compared (§5.4.1)."""
+        """The term and index of the newest entry, which are used to compare logs (§5.4.1)."""
         return self.last_term, self.last_index
 
     @property
     def vote_floor(self) -> tuple[int, int]:
-        """The position that the log of a candidate has to reach for this node's vote: that of the
-        newest entry it has ever confirmed. A majority may have counted on it, whether or not the
-        entry is still here.
+        """The position that a candidate's log must reach to receive this node's vote.
+
+        This is the position of the newest entry that this node has ever acknowledged. A majority
+        may have relied on that entry, even if the entry has since been dropped.
         """
         return max(self._dropped, self.last_position)
 
     @property
     def size_bytes(self) -> int:
-        """How large the entries are, about."""
+        """The approximate total size of the entries."""
         return self._sizes_bytes
 
     def term_at(self, index: int) -> int | None:
-        """That of an entry; None if it isn't there (any more)."""
+        """Returns the term of an entry, or None if the entry is not in the log."""
         position = index - self.first_index
         return self.entries[position].term if 0 <= position < len(self.entries) else None
 
@@ -228,18 +229,16 @@ class Journal:
         return bool(fingerprint) and self.fingerprint_at(index) not in (0, fingerprint)
 
     def slice(self, first: int, last: int) -> list[Entry]:
-        """Entries `first` to `last`."""
+        """Returns the entries from `first` to `last`, inclusive."""
         start = self.first_index
         return self.entries[first - start : last + 1 - start]
 
     def sequence_number_at(self, index: int) -> int:
-        """That of the last command up to an entry that is there."""
+        """Returns the sequence number of the last command up to a retained entry."""
         return self._sequence_numbers[index - self.first_index]
 
     def index_showing(self, sequence_number: int) -> int | None:
-        """The first entry with which a command is in the log; None if it is behind, or before,
-        those that are kept.
-        """
+        """Returns the index of the entry that adds a command, or None if that is not retained."""
         if not self._sequence_numbers[0] <= sequence_number <= self._sequence_numbers[-1]:
             return None
         low, high = 0, len(self._sequence_numbers) - 1
@@ -252,7 +251,7 @@ class Journal:
         return self.first_index + low
 
     def index_leaving(self, size_bytes: int) -> int:
-        """The entry behind which entries take about so much."""
+        """Returns the index after which the entries total about `size_bytes`."""
         left = 0
         for entry in reversed(self.entries):
             left += len(entry.command)
@@ -261,54 +260,52 @@ class Journal:
         return self.first_index
 
     def members_at(self, index: int) -> frozenset[str]:
-        """The voters after an entry."""
+        """Returns the voters after an entry."""
         return next(members for at, members in reversed(self._members) if at <= index)
 
     def anchor_at(self, index: int) -> Anchor:
-        """An entry that is there, as a place to go on from."""
+        """Returns the snapshot metadata for a retained entry."""
         term = self.term_at(index)
         assert term is not None, "it is there"
         members = tuple(sorted(self.members_at(index)))
         return Anchor(index, term, self.sequence_number_at(index), members)
 
-    # --- changes
+    # --- Changes
     def begin(self, incarnation: str) -> None:
-        """Names a new journal."""
+        """Assigns the incarnation of a new journal."""
         self._change(_Begun(incarnation))
 
     def append(self, command: bytes, index: int, term: int) -> None:
-        """Adds an entry behind the last one."""
+        """Appends an entry."""
         assert index == self.last_index + 1, (index, self.last_index)
         self._change(_Added(index, term, command))
 
     def truncate(self, index: int) -> None:
-        """Cuts off entries from `index` on."""
+        """Removes the entries from `index` onward."""
         self._change(_CutOff(index))
 
     def vote(self, term: int, voted_for: str) -> None:
-        """Notes a term, and the candidate that got the vote in it."""
+        """Records the current term and this node's vote in that term."""
         if (term, voted_for) != (self.term, self.voted_for):
             self._change(_Voted(term, voted_for))
 
     def commit(self, index: int) -> None:
-        """Notes up to where entries are committed. It goes to the disk with the next change."""
+        """Sets the commit index, which is persisted with the next change."""
         if index != self.commit_index:
             self.commit_index = index
             self._is_commit_unwritten = True
 
     def restart_behind(self, anchor: Anchor) -> None:
-        """Drops all entries, and goes on behind a place whose commands are applied. `vote_floor`
-        stays.
-        """
+        """Drops all entries and continues after an applied position. `vote_floor` is preserved."""
         self._change(_Restarted(anchor))
 
     def overtake(self, *, is_so: bool) -> None:
-        """Notes that the log of commands is about to get ahead, or isn't any more."""
+        """Records that the WAL is about to get ahead of the journal, or is no longer ahead."""
         if is_so != self.is_overtaken:
             self._change(_Overtaken(is_so))
 
     def outdate(self, known_record_number: int) -> None:
-        """Notes that this is an earlier state of the journal."""
+        """Records that this journal has been rolled back to an earlier state."""
         self._change(_Outdated(known_record_number))
 
     def _change(self, record: _Record) -> None:
@@ -363,10 +360,11 @@ class Journal:
         self._members = [(anchor.index, frozenset(anchor.members))]
         self._sizes_bytes = 0
 
-    # --- the disk
+    # --- Persistence
     def take_unwritten(self) -> list[bytes]:
-        """The records that have to be durable before anybody hears of what they say; none where
-        nothing is worth a sync.
+        """Returns the records that must be durable before other nodes learn of the changes.
+
+        The result is empty if no change requires a sync.
         """
         if not self._needs_sync:
             return []
@@ -392,19 +390,20 @@ class Journal:
         return payloads
 
     def written(self, records: Sequence[LogEntry]) -> None:
-        """Takes note of which records the storage has made of what was unwritten."""
+        """Records the numbers that the storage assigned to the written records."""
         for record in records:
             decoded = _decode(record)
             if isinstance(decoded, _Marked | _Restarted):
                 self._marks.append((decoded.anchor.index, record.sequence_number))
 
     def forget_before(self, index: int) -> int | None:
-        """Lets go of entries that are committed, applied and durable elsewhere, up to the last mark
-        at or before `index`.
+        """Compacts the log up to the last mark at or before `index`.
+
+        The compacted entries must be committed, applied and durable elsewhere.
 
         Returns:
-            The record before which the storage may discard all, once what is unwritten is durable;
-            None if there is nothing to let go.
+            The record number before which the storage may discard all records, once the unwritten
+                records are durable. None if there is nothing to compact.
         """
         passed = [mark for mark in self._marks if self.first_index < mark[0] <= index]
         if not passed:
@@ -423,11 +422,11 @@ class Journal:
         return record_number
 
     def load(self, records: Iterable[LogEntry]) -> None:
-        """Brings back what was durable.
+        """Restores the state from the durable records.
 
         Raises:
-            CorruptionError: it isn't what was written.
-            UnknownFormatError: a newer Rucket wrote it.
+            CorruptionError: A record is corrupt or missing.
+            UnknownFormatError: A newer release wrote a record.
         """
         known = [(record.sequence_number, _decode(record)) for record in records]
         first = max((r.record_number for _, r in known if isinstance(r, _Forgotten)), default=1)

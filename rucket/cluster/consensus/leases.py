@@ -1,24 +1,21 @@
-"""Read leases: while nothing is written, nodes answer reads without a question to the leader.
+"""Read leases, which let nodes serve reads without contacting the leader while no writes occur.
 
-::
+A follower that requests a lease at time t may read locally until t + `LEASE_S`. For `PROMISE_S`
+after granting the lease, the leader commits no entry that this follower has not acknowledged.
 
-    follower                               leader
-    asks at t ───────────────────────────> answers, and commits nothing that this follower
-    reads by itself until t + LEASE_S <─── hasn't confirmed, until PROMISE_S after that
+A lease holder that has applied every entry it has acknowledged therefore sees all acknowledged
+writes. Two promises keep another leader from committing during a lease:
 
-A node that has confirmed no entry beyond those that it has applied shows everything that was
-acknowledged, for nothing is acknowledged without it. Two promises keep another leader from
-committing meanwhile:
-
-- A voter that has asked for a lease, or has given one, elects nobody for `PROMISE_S`. Neither does
-  one that was just started: it may have promised that before.
-- A leader whom the one before asked to take over is elected all the same. It commits nothing for
-  `PROMISE_S`, unless all other voters vote for it, or follow it, sooner: they have ended their
+- A voter that has requested or granted a lease does not vote for `PROMISE_S`. The same applies to a
+  voter that has just started, because the previous process may have made such a promise.
+- A leadership transfer elects the new leader regardless. That leader commits nothing for
+  `PROMISE_S`, unless all other voters have voted for or followed the new leader, which ends their
   leases.
 
-Clocks needn't show the same time. One that runs a fifth faster than another breaks this.
+The clocks do not need to be synchronized. The guarantee fails if one clock runs 20% faster than
+another.
 
-Source: Gray & Cheriton, "Leases" (1989); Ongaro's thesis (2014), §6.4.1.
+Source: Gray & Cheriton, "Leases" (1989), and Ongaro's thesis (2014), §6.4.1.
 """
 
 from __future__ import annotations
@@ -31,11 +28,11 @@ if TYPE_CHECKING:
 
 LEASE_S: Final = 0.25
 PROMISE_S: Final = 0.3
-"""Shorter than any election: a voter that hears from its leader elects nobody for that long."""
+"""Shorter than any election timeout, during which a voter with a leader does not vote anyway."""
 
 
 class Leases:
-    """The promises of a voter, and the confirmations that a leader must not count yet."""
+    """Tracks a voter's promise not to vote, and the acknowledgements that a leader holds back."""
 
     def __init__(self, clock_s: Callable[[], float]) -> None:
         self._clock_s = clock_s
@@ -48,24 +45,24 @@ class Leases:
         self._unheard: set[str] = set()
         self.promise()
 
-    # --- a voter
+    # --- Voter side
     def promise(self) -> None:
-        """Has this node elect nobody for a while."""
+        """Promises not to vote for `PROMISE_S`."""
         self._promised_until_s = self._clock_s() + PROMISE_S
 
     @property
     def may_elect(self) -> bool:
-        """Whether no such promise holds."""
+        """Whether the promise not to vote has expired."""
         return self._clock_s() >= self._promised_until_s
 
-    # --- a leader
+    # --- Leader side
     def begin_term(self, commit_index: int, others: Collection[str], *, is_transfer: bool) -> None:
-        """This node leads now.
+        """Resets the state when this node becomes the leader.
 
         Args:
-            commit_index: as far as it knows.
-            others: the other voters.
-            is_transfer: whether the leader before had them elect it.
+            commit_index: The commit index that this node knows.
+            others: The other voters.
+            is_transfer: Whether this node was elected through a leadership transfer.
         """
         self._lasting_until_s.clear()
         self._confirmed.clear()
@@ -75,11 +72,13 @@ class Leases:
         self._unheard = set(others) if is_transfer else set()
 
     def follows(self, name: str) -> None:
-        """Another voter has said something in this leader's term."""
+        """Records that another voter has sent a message in this leader's term."""
         self._unheard.discard(name)
 
     def grant(self, name: str, last_index: int) -> bool:
-        """Whether a node may have a lease: it has confirmed all there is."""
+        """Grants a lease if the node has acknowledged all entries. Returns whether it was
+        granted.
+        """
         if self._confirmed.get(name) != last_index:
             return False
         self.promise()
@@ -87,8 +86,9 @@ class Leases:
         return True
 
     def counts(self, name: str, index: int) -> bool:
-        """Whether the leader may count it now that a node has confirmed an entry, and all before;
-        otherwise `countable` says when.
+        """Records a node's acknowledgement up to `index`, and returns whether it may count now.
+
+        Otherwise, `countable` returns the acknowledgement later.
         """
         self._confirmed[name] = max(index, self._confirmed.get(name, 0))
         if index <= self._index_max():
@@ -97,7 +97,7 @@ class Leases:
         return False
 
     def countable(self) -> list[tuple[str, int]]:
-        """Earlier confirmations of nodes that may be counted by now."""
+        """Returns the held-back acknowledgements that may now be counted."""
         if not self._uncounted:
             return []
         index_max = self._index_max()
@@ -113,7 +113,7 @@ class Leases:
         return found
 
     def _index_max(self) -> float:
-        """The last entry that may be committed now."""
+        """Returns the highest index that may be committed now."""
         now_s = self._clock_s()
         if self._unheard and now_s < self._silent_until_s:
             return self._commit_index

@@ -1,12 +1,13 @@
-"""One node of a group that agrees on a log. It does no I/O and awaits nothing.
+"""The Raft state machine of a single node. Performs no I/O and never awaits.
 
-::
+Each step has three phases:
 
-    begin ─> messages that may go at once ─> (the journal's records are made durable)
-    finish ─> messages that had to wait for that, and entries to apply
+1. `begin` returns the messages that may be sent immediately.
+2. The caller makes the journal's records durable.
+3. `finish` returns the remaining messages and the entries to apply.
 
-Between the two, nothing else is done with a member: one tick for one sync, or a leader would count
-as durable what its own disk hasn't got yet.
+The member must not be used between `begin` and `finish`. With more than one tick per sync, a leader
+would count entries as durable that are not yet on its own disk.
 """
 
 from __future__ import annotations
@@ -36,16 +37,16 @@ if TYPE_CHECKING:
 
 
 class Member:
-    """A node.
+    """A node of the Raft group.
 
     Args:
-        name: among the voters; no other journal has ever had it.
-        journal: what it remembers, brought back from the disk.
-        applied: the entry up to which the commands are applied.
-        clock_s, random: time that never goes back, and numbers from 0 to 1.
+        name: The name of the voter, which must be unique to this journal.
+        journal: The persistent state, restored from disk.
+        applied: The index of the last applied entry.
+        clock_s, random: A monotonic clock, and a source of random numbers from 0 to 1.
 
     Attributes:
-        is_reluctant: whether others had better lead; it does where no other can.
+        is_reluctant: Whether this node should become leader only if no other node can.
     """
 
     def __init__(
@@ -67,7 +68,7 @@ class Member:
         self._build()
 
     def _build(self) -> None:
-        """A pysyncobj that has applied what is applied."""
+        """Creates a new pysyncobj instance that starts at the applied index."""
         # A snapshot may be from a newer term. pysyncobj would adopt that term without storing it,
         # and the leader would then ignore this node's messages until the next election.
         if self.journal.last_term > self.journal.term:
@@ -83,67 +84,66 @@ class Member:
 
     @property
     def is_leader(self) -> bool:
-        """Whether it leads, as far as it knows."""
+        """Whether this node believes itself to be the leader."""
         return is_leader(self.engine)
 
     @property
     def leader(self) -> str | None:
-        """The leader, as far as it knows."""
+        """The leader that this node knows of, or None."""
         return self.name if self.is_leader else leader_of(self.engine)
 
     @property
     def last_leader(self) -> str | None:
-        """The last leader that it has heard of, where it doesn't take part in elections."""
+        """The last leader that contacted this node, for a node that takes no part in elections."""
         return self._guard.last_leader or None
 
     @property
     def has_leader(self) -> bool:
-        """Whether it leads, or has heard of the leader lately."""
+        """Whether this node is the leader or has recently heard from the leader."""
         return self._guard.hears_leader()
 
     @property
     def is_settled(self) -> bool:
-        """Whether an entry of the newest term is applied: then each entry of an earlier term is
-        applied, or gone for ever.
+        """Whether an entry of the newest term is applied.
+
+        Every entry of an earlier term is then either applied or permanently lost.
         """
         return self.journal.term > 0 and self.journal.term_at(self.applied) == self.journal.term
 
     @property
     def may_lead(self) -> bool:
-        """Whether it belongs to its group by now, and has what the group has agreed on."""
+        """Whether this node is bootstrapped and is a voter as of the applied index."""
         is_member = self.name in self.journal.members_at(self.applied)
         return self.journal.is_founded and is_member
 
     @property
     def members(self) -> frozenset[str]:
-        """The voters, as far as changes of them are applied here."""
+        """The voters as of the applied index."""
         return self.journal.members_at(self.applied)
 
     def behind_entries(self) -> dict[str, int]:
-        """How many entries each node hasn't confirmed; nothing where this node doesn't lead."""
+        """Returns the number of unacknowledged entries per node. Empty on a follower."""
         if not self.is_leader:
             return {}
         confirmed = confirmed_indexes(self.engine)
         last = self.journal.last_index
         return {name.partition("/")[0]: last - index for name, index in confirmed.items()}
 
-    # --- a step
+    # --- Steps
     def connected(self, name: str) -> None:
-        """Another node can be talked to."""
+        """Records that a node has become reachable."""
         self._guard.connected(name)
 
     def disconnected(self, name: str) -> None:
-        """It can't any more."""
+        """Records that a node has become unreachable."""
         self._guard.disconnected(name)
 
     def receive(self, name: str, term: int, message: Message) -> None:
-        """Takes a message of another node, which is in `term`."""
+        """Handles a message from another node whose current term is `term`."""
         self._guard.receive(name, term, message)
 
     def begin(self, command: bytes | None) -> list[tuple[str, Message]]:
-        """Does what is due, and puts a command into the log where it leads; what it returns may be
-        sent at once.
-        """
+        """Runs one tick, in which a leader appends `command`. Returns the messages to send now."""
         guard = self._guard
         guard.campaign_in_time()
         guard.greet_held()
@@ -156,23 +156,27 @@ class Member:
         return messages
 
     def finish(self) -> tuple[list[tuple[str, Message]], list[Entry]]:
-        """To be called once the journal's changes are durable: the rest of the messages, and the
-        entries that are committed and have to be applied now, before `answer_reads`.
+        """Returns the remaining messages and the newly committed entries.
+
+        Call this method once the journal's changes are durable. Apply the entries before calling
+        `answer_reads`.
         """
         messages, self._guard.late = self._guard.late, []
         entries = self.journal.slice(self.applied + 1, self.engine.raftLastApplied)
         return messages, entries
 
     def step_down_if_removed(self) -> None:
-        """Has a leader whose own removal is applied lead no more, and the node that is furthest
-        take over at once (thesis §4.2.2): pysyncobj would go on counting it in each majority.
+        """Steps down if this leader's own removal has been applied (thesis §4.2.2).
+
+        The most up-to-date node takes over immediately. pysyncobj alone would keep counting the
+        removed leader in every majority.
         """
         if self.is_leader and self.name not in self.members:
             self.transfer()
             self._build()
 
     def answer_reads(self) -> None:
-        """Tells callers that waited for a majority."""
+        """Completes the reads that were waiting for a majority."""
         self._guard.answer_reads()
 
     def read(self, done: Callable[[int | None], None], asked_by: str = "", term: int = 0) -> None:
@@ -181,7 +185,7 @@ class Member:
 
     @property
     def may_have_lease(self) -> bool:
-        """Whether this node can ask for a read lease: it hears from its leader, or leads."""
+        """Whether this node may request a read lease, which requires contact with the leader."""
         return self.may_lead and self._guard.hears_leader_now()
 
     def promise_no_vote(self) -> None:
@@ -189,22 +193,22 @@ class Member:
         self._guard.leases.promise()
 
     def grant_lease(self, name: str) -> bool:
-        """Whether another node has a read lease from now on."""
+        """Tries to grant a read lease to another node, and returns whether that succeeded."""
         return self.is_leader and self._guard.leases.grant(name, self.journal.last_index)
 
     def answers_at_once(self, asked_by: str, term: int) -> bool:
-        """See `Guard.answers_at_once`. That changes nothing, so it may come between `begin` and
-        `finish`.
-        """
+        """See `Guard.answers_at_once`. Read-only, so safe between `begin` and `finish`."""
         return self._guard.answers_at_once(asked_by, term)
 
     def heard_leader(self, name: str, term: int) -> None:
-        """Takes note of a sign of life of the leader of a term."""
+        """Records contact with the leader of a term."""
         self._guard.heard_leader(name, term)
 
     def install(self, anchor: Anchor) -> None:
-        """Goes on behind a place whose commands have been fetched and applied. Entries behind it
-        that fit are kept (§7): others may count on them.
+        """Continues after a position whose commands have been fetched and applied.
+
+        Matching entries after that position are retained, because other nodes may rely on them
+        (§7).
         """
         if anchor.index > self.applied:
             if self.journal.term_at(anchor.index) == anchor.term:
@@ -215,16 +219,17 @@ class Member:
             self._build()
         self._guard.caught_up()
 
-    # --- voters
+    # --- Membership
     def confirmed_indexes(self) -> dict[str, int]:
-        """Up to which entry each other node that has answered a leader lately has the log."""
+        """Returns the match index of each node that has recently responded to this leader."""
         answering = self._guard.answering()
         confirmed = confirmed_indexes(self.engine)
         return {name: index for name, index in confirmed.items() if name in answering}
 
     def change(self, what: str, name: str) -> bool:
-        """Has a leader add or remove ("rem") another node; whether it could. One at a time
-        (thesis §4.1).
+        """Proposes to add or remove ("rem") another voter, and returns whether that was possible.
+
+        Only the leader can propose a change, and only one change may be pending (thesis §4.1).
         """
         if not self.is_leader or name == self.name or not self._can_change():
             return False
@@ -241,7 +246,10 @@ class Member:
         return any(is_change(entry.command) for entry in unapplied)
 
     def transfer(self, names: AbstractSet[str] | None = None) -> None:
-        """Has the node that is furthest lead instead, or that of these, if this one leads."""
+        """Transfers leadership to the most up-to-date node, optionally among `names`.
+
+        Does nothing on a follower.
+        """
         if not self.is_leader:
             return
         if names is None:

@@ -1,10 +1,10 @@
-"""Messages between the nodes of a cluster. Pure.
+"""The messages between the nodes of a cluster. No I/O.
 
-Each message goes with the term of its sender, as MessagePack: [term, message]. What can't be one
-ends the connection that it came over.
+Each message is encoded with the sender's term as the MessagePack array [term, message]. An
+undecodable message closes the connection.
 
 Source: Ongaro & Ousterhout, "In Search of an Understandable Consensus Algorithm" (extended, 2014),
-figures 2 and 13; Ongaro's thesis (2014) for what is marked with its section.
+figures 2 and 13. Section numbers refer to Ongaro's thesis (2014).
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ class _Message(msgspec.Struct, frozen=True, array_like=True):
 
 
 class AppendEntries(_Message, frozen=True, tag=1):
-    """Entries behind (`previous_index`, `previous_term`), each command, index and term.
+    """Replicates the entries after `previous_index`, each as (command, index, term).
 
     Attributes:
-        attempt: goes up each time that the leader begins anew further back.
-        record_number: as that of a greeting.
-        previous_fingerprint: `Journal.fingerprint_at` the previous entry, or 0 if it is unknown.
+        attempt: Incremented each time the leader restarts from an earlier index.
+        record_number: See `Greeting`.
+        previous_fingerprint: `Journal.fingerprint_at` of the previous entry, or 0 if unknown.
     """
 
     term: int
@@ -45,12 +45,12 @@ class AppendEntries(_Message, frozen=True, tag=1):
 
 
 class Appended(_Message, frozen=True, tag=2):
-    """The answer: which entry is wanted next.
+    """The response to `AppendEntries`, with the index of the next entry that the follower needs.
 
     Attributes:
-        matches: whether all before it is as the leader has it.
-        is_reset: whether the leader has to go on there, whatever it has sent since.
-        record_number: as that of a greeting.
+        matches: Whether all entries before `next_index` match the leader's log.
+        is_reset: Whether the leader must resume at `next_index`, regardless of later messages.
+        record_number: See `Greeting`.
     """
 
     next_index: int
@@ -61,11 +61,11 @@ class Appended(_Message, frozen=True, tag=2):
 
 
 class RequestVote(_Message, frozen=True, tag=3):
-    """Asks for a vote.
+    """Requests a vote.
 
     Attributes:
-        is_transfer: whether the leader wants to be replaced (§3.10).
-        record_number: as that of a greeting.
+        is_transfer: Whether the election is a leadership transfer (§3.10).
+        record_number: See `Greeting`.
     """
 
     term: int
@@ -76,10 +76,10 @@ class RequestVote(_Message, frozen=True, tag=3):
 
 
 class Vote(_Message, frozen=True, tag=4):
-    """Gives it.
+    """Grants a vote.
 
     Attributes:
-        record_number: as that of a greeting.
+        record_number: See `Greeting`.
     """
 
     term: int
@@ -87,13 +87,13 @@ class Vote(_Message, frozen=True, tag=4):
 
 
 class TimeoutNow(_Message, frozen=True, tag=5):
-    """The leader asks this node to take its place (§3.10)."""
+    """Asks the recipient to take over from the leader (§3.10)."""
 
     term: int
 
 
 class RequestPreVote(_Message, frozen=True, tag=6):
-    """Asks whether there would be a vote (§9.6)."""
+    """Asks whether the recipient would grant a vote (§9.6)."""
 
     term: int
     last_term: int
@@ -101,39 +101,39 @@ class RequestPreVote(_Message, frozen=True, tag=6):
 
 
 class PreVote(_Message, frozen=True, tag=7):
-    """There would be."""
+    """Confirms that the sender would grant a vote."""
 
     term: int
 
 
 class HigherTerm(_Message, frozen=True, tag=8):
-    """The sender's term is all there is to say."""
+    """Informs the recipient of the sender's higher term."""
 
 
 class Confirm(_Message, frozen=True, tag=9):
-    """A leader asks whether it still is one (§6.4)."""
+    """Asks a voter to confirm the sender's leadership (§6.4)."""
 
     round_number: int
 
 
 class Confirmed(_Message, frozen=True, tag=10):
-    """As far as the sender knows, it is."""
+    """Confirms that the sender still recognizes the leader."""
 
     round_number: int
 
 
 class Behind(_Message, frozen=True, tag=11):
-    """The leader no longer has the entries that this node needs next: it has to fetch what they
-    have come to.
+    """Tells a node that the entries it needs were compacted, so the node must fetch the
+    commands.
     """
 
 
 class Forward(_Message, frozen=True, tag=12):
-    """Commands for the leader.
+    """Forwards commands to the leader.
 
     Attributes:
-        session: of the sender's process.
-        first_number: of the first of them, in that session.
+        session: Identifies the sender's process.
+        first_number: The number of the first command within the session.
     """
 
     session: bytes
@@ -142,10 +142,10 @@ class Forward(_Message, frozen=True, tag=12):
 
 
 class AskPosition(_Message, frozen=True, tag=13):
-    """Asks the leader what is committed now.
+    """Asks the leader for a read index.
 
     Attributes:
-        wants_lease: whether the sender wants to read without asking for a while.
+        wants_lease: Whether the sender requests a read lease.
     """
 
     number: int
@@ -153,12 +153,11 @@ class AskPosition(_Message, frozen=True, tag=13):
 
 
 class Position(_Message, frozen=True, tag=14):
-    """The entry up to which all is committed that was acknowledged before the question.
+    """A read index that covers every write that was acknowledged before the request.
 
     Attributes:
-        index: 0 where the sender doesn't know: it leads no more.
-        has_lease: whether the node that asked may read by itself for a while
-            (`rucket.cluster.consensus.leases`).
+        index: The read index, or 0 if the sender is no longer the leader.
+        has_lease: Whether a read lease was granted (`rucket.cluster.consensus.leases`).
     """
 
     number: int
@@ -167,10 +166,10 @@ class Position(_Message, frozen=True, tag=14):
 
 
 class Fetch(_Message, frozen=True, tag=15):
-    """Asks for committed commands after one.
+    """Requests the committed commands that follow the sequence number `after`.
 
     Attributes:
-        hlc: its stamp, by which the leader sees whether the two have the same history.
+        hlc: The timestamp of that command, which lets the leader detect a divergent history.
     """
 
     after: int
@@ -178,11 +177,13 @@ class Fetch(_Message, frozen=True, tag=15):
 
 
 class Fetched(_Message, frozen=True, tag=16):
-    """Some of them, each stamp and command, and where they end if these are all.
+    """The response to `Fetch`, with the timestamp and payload of each command.
 
     Attributes:
-        checkpoint: where the log doesn't reach back that far: the position of one to begin with.
-        trouble: why there is nothing to be had, for the log of the asking node.
+        anchor: The Raft position after the commands, if no further commands remain.
+        checkpoint: The position of a checkpoint to install, if the WAL does not reach back far
+            enough.
+        trouble: The reason why the request cannot be served, which the requester logs.
     """
 
     after: int
@@ -193,17 +194,17 @@ class Fetched(_Message, frozen=True, tag=16):
 
 
 class FetchCheckpoint(_Message, frozen=True, tag=18):
-    """Asks for a piece of a checkpoint."""
+    """Requests a piece of a checkpoint."""
 
     position: int
     offset: int
 
 
 class CheckpointPiece(_Message, frozen=True, tag=19):
-    """A piece of a checkpoint; empty where it is gone, or there is no more.
+    """A piece of a checkpoint. The data is empty past the end or if the checkpoint was removed.
 
     Attributes:
-        size_bytes: of all of it; 0 if it is gone.
+        size_bytes: The size of the whole checkpoint, or 0 if the checkpoint was removed.
     """
 
     position: int
@@ -221,17 +222,16 @@ class Tip(msgspec.Struct, frozen=True, array_like=True):
 
 
 class History(msgspec.Struct, frozen=True, array_like=True):
-    """How far a node has committed, and how it compares with its peers
-    (`rucket.cluster.log.divergence`).
+    """A node's committed position and its comparisons with peers (`rucket.cluster.log.divergence`).
 
     Attributes:
-        session: identifies the sender's process.
-        tip: the sender's last committed command.
-        index, term: the last committed entry of its Raft log. The index is 0 on a learner.
-        command_count, fingerprint: the last sequence number and the fingerprint at that entry.
-        checked: the sessions of the peers in which the sender has found no conflict.
-        conflicts: the sessions of the peers in which it has found one.
-        rejected: the sessions of the peers that must stop. Only a confirmed leader lists any.
+        session: Identifies the sender's process.
+        tip: The sender's last committed command.
+        index, term: The last committed entry of the sender's Raft log. The index is 0 on a learner.
+        command_count, fingerprint: The last sequence number and the fingerprint at that entry.
+        checked: The sessions of the peers in which the sender found no conflict.
+        conflicts: The sessions of the peers in which the sender found a conflict.
+        rejected: The sessions of the peers that must stop. Only a confirmed leader lists any.
     """
 
     session: bytes
@@ -246,17 +246,17 @@ class History(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Greeting(_Message, frozen=True, tag=17):
-    """The first message over a connection: the sender, and how far it has come.
+    """The handshake, which identifies the sender of a connection and reports its progress.
 
     Attributes:
-        name: with the incarnation of its journal.
-        members: the voters of its cluster; none if it doesn't belong to one yet.
-        sequence_number: of the last command that it has.
-        record_number: of the newest durable record in its journal; 0 if it isn't said.
-        journals: the highest such number that it has heard of each voter.
-        had_data: whether it has lost what it had of its cluster.
-        wall_ms: what its clock shows; 0 if it isn't said.
-        keeps_leases: whether it keeps the promises that read leases need.
+        name: The sender's name, including the incarnation of its journal.
+        members: The voters of the sender's cluster. Empty if the sender has not yet joined.
+        sequence_number: The sender's last command.
+        record_number: The newest durable record in the sender's journal, or 0 if not reported.
+        journals: The highest record number that the sender has seen from each voter.
+        had_data: Whether the sender has lost its cluster data.
+        wall_ms: The sender's wall clock, or 0 if not reported.
+        keeps_leases: Whether the sender honors the promises that read leases require.
         history: None if the sender runs a release that does not compare histories.
     """
 
@@ -272,13 +272,12 @@ class Greeting(_Message, frozen=True, tag=17):
 
 
 class Leads(_Message, frozen=True, tag=20):
-    """The leader tells a learner the commit index.
+    """Tells a learner the leader's commit index.
 
     Attributes:
-        previous_hlc: the stamp of the command before `commands`; of the last one up to there where
-            these are none.
-        commands: the last ones up to there, each stamp and command, as far as the node may lack
-            them.
+        previous_hlc: The timestamp of the command before `commands`. If `commands` is empty, the
+            timestamp of the last command up to `anchor`.
+        commands: The timestamp and payload of the latest commands that the learner may lack.
     """
 
     anchor: Anchor
@@ -287,7 +286,7 @@ class Leads(_Message, frozen=True, tag=20):
 
 
 class Follows(_Message, frozen=True, tag=21):
-    """The answer: the last command that the node has."""
+    """The response to `Leads`, with the learner's last command."""
 
     sequence_number: int
 
@@ -317,17 +316,17 @@ Message = (
 )
 
 Pledge = AppendEntries | Appended | RequestVote | Vote
-"""A message that binds its sender: it answers for its journal, and has to remember it."""
+"""A message that vouches for the sender's journal, so the sender must not lose that state."""
 
 Envelope = tuple[int, Message]
-"""The sender's term, and what it says."""
+"""The sender's term and the message."""
 
 _encoder = msgspec.msgpack.Encoder()
 _decoder: msgspec.msgpack.Decoder[Envelope] = msgspec.msgpack.Decoder(Envelope)
 
 
 def encode_envelope(envelope: Envelope) -> bytes:
-    """An envelope as one message of a connection."""
+    """Encodes an envelope as a single message of a connection."""
     return _encoder.encode(envelope)
 
 
@@ -335,7 +334,7 @@ def decode_envelopes(messages: Sequence[bytes]) -> list[Envelope]:
     """The inverse of `encode_envelope`.
 
     Raises:
-        ConnectionLostError: one is something else.
+        ConnectionLostError: A message is not a valid envelope.
     """
     try:
         return [_decoder.decode(message) for message in messages]

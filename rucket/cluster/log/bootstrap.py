@@ -1,12 +1,13 @@
-"""Founding a cluster: one node alone decides which its first voters are. Pure.
+"""Chooses the single node that bootstraps a cluster and selects the first voters. No I/O.
 
-| a node greets without members, and            | then                                          |
-|-----------------------------------------------|-----------------------------------------------|
-| has data                                      | it is the founder; the others are filled      |
-| has none, like all others                     | the first by name is                          |
-| had data of a cluster, and has lost its journal | it is filled by a cluster, and founds none    |
+The choice is based on the handshakes of the nodes that do not yet belong to a cluster:
 
-Two nodes with data found nothing: one of them would lose it.
+- If one node has data, that node bootstraps the cluster and the other nodes copy its data.
+- If no node has data, the first node by name bootstraps the cluster.
+- A node that belonged to a cluster and lost its Raft log never bootstraps a cluster. That node must
+  recover from an existing cluster.
+
+If two nodes have data, no cluster is formed, because one of the nodes would lose its data.
 """
 
 from __future__ import annotations
@@ -22,16 +23,17 @@ if TYPE_CHECKING:
 
 
 def choose_founder(greetings: Sequence[Greeting], node_count: int) -> tuple[str, str]:
-    """Which node founds the cluster, where none of them belongs to one.
+    """Chooses the node that bootstraps the cluster, when no node belongs to a cluster yet.
 
     Args:
-        greetings: of all that can be reached, this node's included.
+        greetings: The handshakes of all reachable nodes, including this node.
 
     Returns:
-        Its name, and why there is none; both are empty while others are awaited.
+        The name of the chosen node, and the reason if no node can be chosen. Both strings are empty
+            while nodes are still missing.
     """
     lost = [each.name for each in greetings if each.had_data]
-    # A node that has lost its data says 1 for none: see `ReplicatedLog.greeting`.
+    # A node that has lost its data reports 1 instead of 0. See `ReplicatedLog.greeting`.
     with_data = [each.name for each in greetings if each.sequence_number > each.had_data]
     if lost and (len(with_data) != 1 or with_data[0] in lost):
         return "", (

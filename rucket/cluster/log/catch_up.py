@@ -1,13 +1,12 @@
-"""Catching up: a node fetches committed commands that it lacks, and sends them to others.
+"""Lets a lagging node fetch the committed commands that it lacks, and serves such requests.
 
-::
+Raft log entries are retained only for a limited time. A node that needs older entries fetches the
+commands from a peer's WAL instead, in pieces, until it reaches a position from which the Raft log
+continues. If the peer's WAL does not reach back far enough, the node fetches the peer's checkpoint
+and restarts from that checkpoint.
 
-    ask ── Fetch ──> another one's log ── a piece ──> taken over ── Fetch … ──> nothing lacks
-                         └── doesn't reach back so far ──> its checkpoint ──> begin anew
-
-Entries of the replicated log are kept for a while only. A node that needs older ones asks for the
-commands instead, piece by piece, until it is at a place from which the replicated log goes on. A
-question says where the asker is, and no node remembers it: an answer that is late does no harm.
+Each request carries the requester's position, so peers keep no state and a late response is
+harmless.
 """
 
 from __future__ import annotations
@@ -48,46 +47,46 @@ HOW_TO_FILL: Final = (
     "give this node a new data_dir, which the others fill; keep the old one, which may hold the "
     "last replica of a blob"
 )
-"""The remedy for a node whose data doesn't fit that of its cluster."""
+"""The remedy for a node whose data does not match its cluster."""
 
 _logger = logging.getLogger(__name__)
 
 
 class CatchingUpUser(Protocol):
-    """The node that catches up."""
+    """The interface of the local node that catch-up needs."""
 
     def send(self, name: str, message: Message) -> None:
-        """Says something to another one."""
+        """Sends a message to another node."""
         ...
 
     async def overtake_journal(self) -> None:
-        """Notes that the log of commands is about to get some that the journal hasn't."""
+        """Records that the WAL is about to receive commands that the Raft log lacks."""
         ...
 
     async def take_over(self, entries: list[LogEntry]) -> None:
-        """Puts such commands down, makes them durable, and applies them."""
+        """Writes, syncs and applies fetched commands."""
         ...
 
     def applied(self) -> tuple[Journal, int]:
-        """Up to which entry of the replicated log everything is applied."""
+        """Returns the Raft log and the index of the last applied entry."""
         ...
 
 
 class Reached(NamedTuple):
-    """The position of a node that has caught up, and the node that it asked."""
+    """The position that catch-up has reached, and the peer that supplied the commands."""
 
     anchor: Anchor
     name: str
 
 
 class CatchingUp:
-    """One node's questions, and its answers to others.
+    """Sends this node's catch-up requests and serves the requests of other nodes.
 
     Args:
-        disk, places: where that is, and checkpoints.
+        disk, places: The location of the WAL and the checkpoints.
 
     Attributes:
-        trouble: why others have nothing for it; empty if none has said so.
+        trouble: The reason why peers cannot supply commands, or an empty string.
     """
 
     def __init__(
@@ -102,43 +101,43 @@ class CatchingUp:
         self._user, self._commands = user, commands
         self._disk, self._places = disk, places
         self._tasks, self._clock = tasks, clock
-        self._asked_s = 0.0  # when, if no answer has come since
+        self._asked_s = 0.0  # The send time of the unanswered request, or 0.
         self._fetched: tuple[str, Fetched] | None = None
         self._piece: tuple[str, CheckpointPiece] | None = None
         self._seed: IncomingSeed | None = None
         self.trouble = ""
 
-    # --- the node that lacks commands
+    # --- Requesting side
     def ask(self, name: str) -> None:
-        """Asks another node for what comes next, unless one has just been asked."""
+        """Requests the next commands from a node, unless a recent request is still in flight."""
         now_s = self._clock.monotonic_s()
         if now_s - self._asked_s > _ANSWER_S_MAX:
             self._asked_s = now_s
             self._ask_for_more(name)
 
     def complain(self, trouble: str) -> None:
-        """Says once why this node can't go on."""
+        """Logs, once per reason, why this node cannot catch up."""
         if trouble != self.trouble:
             _logger.error("this node can't catch up: %s", trouble)
         self.trouble = trouble
 
     def connection_lost(self) -> None:
-        """Gives up the request in flight: its answer may never come."""
+        """Abandons the request in flight, because the response may never arrive."""
         self._asked_s = 0.0
 
     def answered(self, name: str, message: Fetched | CheckpointPiece) -> None:
-        """Keeps an answer for the next step."""
+        """Stores a response for the next step."""
         if isinstance(message, Fetched):
             self._fetched = name, message
         else:
             self._piece = name, message
 
     async def step(self) -> Reached | None:
-        """Takes what has come, and asks for more.
+        """Processes the received responses and sends the next request.
 
         Raises:
-            SeededError: this node has got a checkpoint, and begins again with it.
-            CorruptionError: what has come can't be.
+            SeededError: This node has fetched a checkpoint and must restart to install it.
+            CorruptionError: A response is inconsistent.
         """
         reached = None
         if self._fetched is not None:
@@ -162,7 +161,7 @@ class CatchingUp:
         first = self._commands.last + 1
         if fetched.after != first - 1:
             self._asked_s = 0.0
-            return None  # an answer that was late
+            return None  # A stale response.
         self.trouble = ""
         entries = [
             LogEntry(first + position, hlc, payload)
@@ -196,11 +195,11 @@ class CatchingUp:
     async def _take_piece(self, name: str, piece: CheckpointPiece) -> None:
         seed = self._seed
         if seed is None or (piece.position, piece.offset) != (seed.position, seed.offset):
-            return  # an answer that was late
+            return  # A stale response.
         self._asked_s = self._clock.monotonic_s()
         if not piece.data:
             seed.close()
-            self._seed, self._asked_s = None, 0.0  # there is a newer one by now
+            self._seed, self._asked_s = None, 0.0  # A newer checkpoint has replaced this one.
             return
         tasks = self._tasks
         if await once_there_is_room(tasks, lambda: tasks.run_blocking(seed.take, piece)):
@@ -211,9 +210,9 @@ class CatchingUp:
             )
         self._user.send(name, FetchCheckpoint(seed.position, seed.offset))
 
-    # --- the nodes that have them
+    # --- Serving side
     async def answer(self, name: str, question: Fetch) -> None:
-        """Sends commands to another node, or says where to get them."""
+        """Sends commands to another node, or refers the node to a checkpoint."""
         last = self._commands.last
         tail = LogTail(self._disk, self._places.log)
         try:
@@ -243,11 +242,11 @@ class CatchingUp:
 
 
 def _read_piece(tail: LogTail, question: Fetch, last: int) -> list[LogEntry]:
-    """The commands behind those that the asker has, up to `last`, as far as a piece goes. Blocks.
+    """Reads one piece of the commands after the requester's position, up to `last`. Blocks.
 
     Raises:
-        LogPositionLostError: the log doesn't reach back that far.
-        CorruptionError: they have another history; the message is for the asker's log.
+        LogPositionLostError: The WAL does not reach back that far.
+        CorruptionError: The histories differ. The message is meant for the requester's log.
     """
     if question.after > last:
         raise CorruptionError(
@@ -269,7 +268,7 @@ def _read_piece(tail: LogTail, question: Fetch, last: int) -> list[LogEntry]:
 
 
 def _fetched(question: Fetch, entries: list[LogEntry], journal: Journal, applied: int) -> Fetched:
-    """The commands, cut where an entry of the replicated log ends, if it goes on from there."""
+    """Builds the response, ending at a Raft entry boundary if the Raft log continues there."""
     last = entries[-1].sequence_number if entries else question.after
     index = journal.index_showing(last)
     anchor = None
@@ -282,7 +281,7 @@ def _fetched(question: Fetch, entries: list[LogEntry], journal: Journal, applied
             while index < applied and journal.sequence_number_at(index + 1) == (
                 journal.sequence_number_at(index)
             ):
-                index += 1  # a new leader's first entry has no command
+                index += 1  # A new leader's first entry has no commands.
             anchor = journal.anchor_at(index)
             entries = [each for each in entries if each.sequence_number <= anchor.sequence_number]
     commands = tuple((entry.hlc, entry.payload) for entry in entries)

@@ -1,10 +1,11 @@
-"""Compares the clocks of voters.
+"""Detects clock skew between the voters.
 
-A leader's clock dates every object. So each node asks the voters for their time, as NTP does: the
-answer is taken for the middle of the round trip. A clock is wrong where it is too far from those of
-a majority of voters that agree with each other; without such a majority nothing is known.
+The leader's clock sets the timestamp of every object. Each node therefore asks the voters for their
+time and, like NTP, attributes the response to the midpoint of the round trip. A clock is considered
+wrong if it is too far from a majority of voters that agree with each other. Without such a
+majority, no clock can be judged.
 
-Source: RFC 5905, "Network Time Protocol Version 4", §8 and §10: the offset, and the choice of the
+Source: RFC 5905, "Network Time Protocol Version 4", §8 and §10, for the offset and for choosing the
 sample with the shortest round trip.
 """
 
@@ -25,7 +26,7 @@ ASK_EVERY_S: Final = 2.0
 
 _SAMPLE_COUNT: Final = 8
 _AGEING_MS_PER_S: Final = 1.0
-"""An old sample says less: clocks drift, and are set."""
+"""Old samples are less reliable, because clocks drift and are adjusted."""
 
 
 _logger = logging.getLogger(__name__)
@@ -34,15 +35,15 @@ _logger = logging.getLogger(__name__)
 class _Sample(NamedTuple):
     taken_s: float
     uncertainty_ms: float
-    base_ms: float  # what that clock would show when this node's monotonic one was at 0
+    base_ms: float  # The peer's wall time when this node's monotonic clock was 0.
 
 
 class Deviation(NamedTuple):
-    """How far this node's clock is from those of the voters' majority.
+    """The offset of a clock from the majority of the voters.
 
     Attributes:
-        milliseconds: positive where this one is ahead.
-        is_wrong: whether that is more than what could come from the measurement, and too much.
+        milliseconds: The offset, which is positive if the clock is ahead.
+        is_wrong: Whether the offset exceeds the limit plus the measurement uncertainty.
     """
 
     milliseconds: float
@@ -50,36 +51,37 @@ class Deviation(NamedTuple):
 
 
 class ClockComparison:
-    """The clocks of other nodes, as this node has measured them."""
+    """This node's measurements of the clocks of other nodes."""
 
     def __init__(self) -> None:
         self._samples: dict[str, deque[_Sample]] = {}
 
     def answered(self, node: str, wall_ms: int, asked_s: float, now_s: float) -> None:
-        """Another node has said what its clock shows; times are of this one's monotonic clock."""
+        """Records a peer's wall time. `asked_s` and `now_s` are local monotonic times."""
         taken_s = (asked_s + now_s) / 2
         samples = self._samples.setdefault(node, deque(maxlen=_SAMPLE_COUNT))
         uncertainty_ms = (now_s - asked_s) * 500
         samples.append(_Sample(taken_s, uncertainty_ms, wall_ms - taken_s * 1000))
 
     def forget(self, node: str) -> None:
-        """It can't be reached any more."""
+        """Discards the samples of a node that has become unreachable."""
         self._samples.pop(node, None)
 
     def is_known(self, nodes: Collection[str]) -> bool:
-        """Whether the clock of any of these is."""
+        """Returns whether there is a sample for any of the nodes."""
         return any(node in self._samples for node in nodes)
 
     def deviations(
         self, own: str, voters: Collection[str], wall_ms: int, now_s: float
     ) -> dict[str, Deviation]:
-        """How far each clock that is known here is from those of the voters' majority. Nothing,
-        where no majority of them agrees.
+        """Returns the offset of each known clock from the majority of the voters.
+
+        The result is empty if no majority agrees.
 
         Args:
-            voters: the nodes that vote, this one maybe among them.
-            wall_ms: what the clock of this node shows.
-            now_s: what its monotonic clock shows.
+            voters: The voters, which may include this node.
+            wall_ms: This node's wall time.
+            now_s: This node's monotonic time.
         """
         known = {own: _Sample(now_s, 0.0, wall_ms - now_s * 1000)}
         known |= {node: _best(samples, now_s) for node, samples in self._samples.items()}
@@ -112,10 +114,10 @@ def _best(samples: Collection[_Sample], now_s: float) -> _Sample:
 
 
 class ClusterClock:
-    """The time that this node dates by: its own clock's, unless that is known to be wrong.
+    """The time source for timestamps: the local clock, corrected if known to be wrong.
 
     Attributes:
-        deviations: of all clocks that are known, as of the last `judge`.
+        deviations: The offsets of all known clocks, as of the last call to `judge`.
     """
 
     def __init__(self, node: str, clock: Clock) -> None:
@@ -131,11 +133,11 @@ class ClusterClock:
         return self._clock.wall_ms() - self._clock.monotonic_s() * 1000
 
     def answered(self, node: str, wall_ms: int, asked_s: float) -> None:
-        """Another node has said what its clock shows, when it was asked at `asked_s`."""
+        """Records the wall time that a peer returned for a request sent at `asked_s`."""
         self._others.answered(node, wall_ms, asked_s, self._clock.monotonic_s())
 
     def forget(self, node: str) -> None:
-        """It can't be reached any more."""
+        """Discards the samples of a node that has become unreachable."""
         self._others.forget(node)
 
     @property
@@ -145,7 +147,7 @@ class ClusterClock:
         return own is not None and own.is_wrong
 
     def judge(self, voters: Collection[str]) -> None:
-        """Compares all clocks anew, and has the log say what has changed."""
+        """Compares all clocks again and logs any change."""
         self._voters, self._base_ms = frozenset(voters), self._own_base_ms()
         self.deviations = self._others.deviations(
             self._node, self._voters, self._clock.wall_ms(), self._clock.monotonic_s()
@@ -177,9 +179,9 @@ class ClusterClock:
         )
 
     def wall_ms(self) -> int:
-        """The time, by the majority's clocks where this node's is wrong."""
+        """Returns the wall time, corrected to the majority's time if the local clock is wrong."""
         if abs(self._own_base_ms() - self._base_ms) > DEVIATION_MS_MAX / 2:
-            self.judge(self._voters)  # the clock was set since
+            self.judge(self._voters)  # The local clock has been adjusted.
         if not self.is_wrong:
             return self._clock.wall_ms()
         return self._clock.wall_ms() - round(self.deviations[self._node].milliseconds)

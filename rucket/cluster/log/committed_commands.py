@@ -1,7 +1,8 @@
-"""The log of commands of a node, which follows from the replicated log.
+"""Derives a node's WAL of committed commands from the Raft log.
 
-An entry is a batch of commands. Their numbers follow from those before them, and so do their
-stamps, but for the time that the leader gave the batch: all nodes come to the same.
+A Raft entry is a batch of commands. Sequence numbers continue from the previous command. Timestamps
+are derived from the previous timestamp and the time that the leader assigned to the batch. All
+nodes therefore compute the same values.
 """
 
 from __future__ import annotations
@@ -25,13 +26,13 @@ def tip_of(entry: LogEntry) -> Tip:
 
 
 class CommittedCommands:
-    """The log of commands, and where it ends.
+    """The WAL and its last command.
 
     Args:
-        log: holds what is committed, and nothing else.
+        log: The WAL, which holds only committed commands.
 
     Attributes:
-        tip: the last command. It lags behind `last` while commands are being written.
+        tip: The last command. The tip lags behind `last` while commands are being written.
     """
 
     def __init__(self, log: Wal) -> None:
@@ -45,14 +46,14 @@ class CommittedCommands:
 
     @property
     def last(self) -> int:
-        """The number of the last command."""
+        """The sequence number of the last command."""
         return self.log.last_sequence_number()
 
     def open(self, applied: int, applied_hlc: int) -> None:
-        """Opens the log, for an index that shows the command `applied`. Blocks.
+        """Opens the WAL for an index that has applied the command `applied`. Blocks.
 
         Raises:
-            CorruptionError, UnknownFormatError: it isn't what was written.
+            CorruptionError, UnknownFormatError: The WAL is corrupt or has an unknown format.
         """
         self.log.open()
         self.tip = Tip(self.last, applied_hlc if applied == self.last else 0, 0)
@@ -61,10 +62,10 @@ class CommittedCommands:
                 self.tip = tip_of(entries[-1])
 
     def of_entry(self, journal: Journal, entry: Entry) -> list[LogEntry]:
-        """The commands of an entry, without those that are in the log already.
+        """Returns the commands of a Raft entry that are not yet in the WAL.
 
         Raises:
-            CorruptionError: the log lacks some that come before.
+            CorruptionError: The WAL lacks earlier commands.
         """
         given_hlc, payloads = decode_batch(entry.command)
         known = self.last - journal.sequence_number_at(entry.index - 1)
@@ -78,12 +79,13 @@ class CommittedCommands:
         ]
 
     def catch_up(self, journal: Journal, last_index: int) -> None:
-        """Puts down what entries up to one have, and the log doesn't, as after a power cut. Before
-        anything runs; blocks.
+        """Appends the commands up to `last_index` that the WAL lacks, as after a power loss.
+
+        Blocks, and must be called during startup.
         """
         start = journal.index_showing(self.last)
         if start is None:
-            return  # the log is ahead
+            return  # The WAL is ahead of the Raft log.
         for entry in journal.slice(start + 1, last_index):
             if entries := self.of_entry(journal, entry):
                 self.log.take_over_at_once(entries)

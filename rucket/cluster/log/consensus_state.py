@@ -1,18 +1,15 @@
-"""``consensus.json``: what a node remembers of its cluster beside its own journal.
+"""Manages ``consensus.json``, which detects voters that were restored to an earlier state.
 
-::
+A voter that has forgotten an acknowledged entry could help to elect a leader that lacks the entry.
+Each voter therefore reports the number of its newest durable Raft log record, and each handshake
+carries the highest number seen from every voter. A voter that returns with a lower number detects
+the rollback before sending any other message. Only durable records are reported, so a crash is
+never mistaken for a rollback.
 
-    a voter ── number of its newest durable record ──> the other voters ── the highest heard ──> all
-        └── comes back with a lower one: that is an earlier state of its data directory
-
-A vote is worth the memory behind it: a voter that has forgotten what it confirmed would help to
-elect one that never had it. So a greeting says what the others have heard of each voter, and the
-one that has less finds out before it can say anything else. All numbers are of durable records: no
-crash makes a node take itself for an earlier state.
-
-That there is such a file means that this node has had data of a cluster, whatever has become of it:
-it may be filled by others, and founds nothing. So it lies beside the journal's directory, and goes
-only when the node leaves its cluster.
+The existence of the file also shows that this node has held cluster data, even if that data is
+lost. Such a node may recover from other nodes, but never bootstraps a cluster. The file is
+therefore stored next to the Raft log's directory, and is removed only when the node leaves the
+cluster.
 """
 
 from __future__ import annotations
@@ -42,7 +39,7 @@ _FORMAT: Final = DocumentFormat(REGION_MEMORY_FORMAT_VERSION, "journals", dict, 
 
 
 class BeginsAgainError(OperatingError):
-    """The process of this node ends, and its next start goes on with what was put down for it."""
+    """The process must exit. The next start continues from the state that was saved for it."""
 
 
 class EarlierStateError(BeginsAgainError):
@@ -50,10 +47,10 @@ class EarlierStateError(BeginsAgainError):
 
 
 class ClusterMemory:
-    """The file, and what will be in it.
+    """The contents of ``consensus.json``, including unsaved changes.
 
     Attributes:
-        had_data: whether this node has ever had data of a cluster.
+        had_data: Whether this node has ever held cluster data.
     """
 
     def __init__(self, disk: Disk, journal: str) -> None:
@@ -62,8 +59,9 @@ class ClusterMemory:
         self.had_data = self.is_unsaved = False
 
     def hear(self, name: str, record_number: int) -> bool:
-        """Takes note of the newest durable record in a voter's journal, as it or another one says;
-        returns whether that is new.
+        """Records a voter's newest durable record number, and returns whether the number is new.
+
+        The report may come from the voter itself or from another node.
         """
         is_new = record_number > self._records.get(name, 0)
         if is_new:
@@ -72,20 +70,22 @@ class ClusterMemory:
         return is_new
 
     def of(self, voters: Collection[str]) -> tuple[tuple[str, int], ...]:
-        """The highest number heard of each of these; the others are forgotten. Of all, where there
-        are none: a node that has lost its journal doesn't know the voters.
+        """Returns the highest record number seen from each voter, and forgets all other nodes.
+
+        If `voters` is empty, all numbers are returned, because a node that has lost its Raft log
+        does not know the voters.
         """
         if voters and not self._records.keys() <= set(voters):
             self._records = {name: self._records[name] for name in voters if name in self._records}
         return tuple(sorted(self._records.items()))
 
-    # --- the disk; all of it blocks
+    # --- Persistence. These methods block.
     def load(self) -> None:
-        """Brings back what was saved. What can't be read is no reason to stop: others know it too.
+        """Loads the file. Corrupt content is ignored, because other nodes have the same data.
 
         Raises:
-            UnknownFormatError: a newer Rucket wrote it.
-            DeviceError: it can't be read.
+            UnknownFormatError: A newer release wrote the file.
+            DeviceError: The file cannot be read.
         """
         try:
             text = read_small_file(self._disk, self._path)
@@ -98,10 +98,10 @@ class ClusterMemory:
             self._records = {}
 
     def save(self) -> None:
-        """Durable when this returns.
+        """Writes the file durably.
 
         Raises:
-            StorageFullError, DeviceError: it can't be written; what was there still is.
+            StorageFullError, DeviceError: The write failed. The previous content is intact.
         """
         self.is_unsaved = False
         try:
@@ -117,10 +117,10 @@ def _path_beside(journal: str) -> str:
 
 
 def forget_cluster(disk: Disk, journal: str) -> None:
-    """Has a node that leaves its cluster be like one that never had one. Durable when this returns.
+    """Durably removes the file, so that a node that leaves its cluster looks like a new node.
 
     Raises:
-        DeviceError: the disk refuses.
+        DeviceError: The file cannot be removed.
     """
     path = _path_beside(journal)
     with suppress(FileNotFoundError):
@@ -129,11 +129,10 @@ def forget_cluster(disk: Disk, journal: str) -> None:
 
 
 def note_lost_data(disk: Disk, journal: str) -> None:
-    """Notes that this node has had data of a cluster, before that is set aside. Durable when this
-    returns.
+    """Durably records that this node has held cluster data, before that data is moved aside.
 
     Raises:
-        StorageFullError, DeviceError: it can't be written.
+        StorageFullError, DeviceError: The file cannot be written.
     """
     memory = ClusterMemory(disk, journal)
     memory.load()

@@ -52,13 +52,13 @@ class DivergedHistoryError(DataDirectoryError):
 
 @dataclass(frozen=True, slots=True)
 class DivergencePorts:
-    """What the comparison needs from its node.
+    """The dependencies of the history comparison.
 
     Attributes:
-        log_directory: the directory of the write-ahead log.
-        journal: returns the current Raft log.
-        recent: returns a command by its sequence number if it is still cached.
-        notify: sends a new handshake to the named node.
+        log_directory: The directory of the write-ahead log.
+        journal: Returns the current Raft log.
+        recent: Returns the command with a given sequence number, if the command is still cached.
+        notify: Sends a new handshake to the named node.
     """
 
     commands: CommittedCommands
@@ -72,15 +72,15 @@ class DivergencePorts:
 
 @dataclass(slots=True)
 class _Peer:
-    """What is known about one process of another node.
+    """The comparison state for one process of another node.
 
     Attributes:
-        history: from its latest handshake.
-        is_checked: whether this node has compared everything that it can compare.
-        is_matched: whether the peer's history needs no further lookup during this connection.
-        differs: whether this node has found a conflict.
-        is_rejected: whether a majority confirmed this node's leadership after the conflict.
-        claimed_record: a record of this node's Raft log that the peer knows and this node lacks.
+        history: The history from the peer's latest handshake.
+        is_checked: Whether this node has completed every comparison that is possible.
+        is_matched: Whether the peer's history needs no further lookup during this connection.
+        differs: Whether this node has found a conflict.
+        is_rejected: Whether a majority confirmed this node's leadership after the conflict.
+        claimed_record: A record of this node's Raft log that the peer knows and this node lacks.
     """
 
     name: str

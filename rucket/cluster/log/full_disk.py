@@ -1,4 +1,4 @@
-"""A node whose disk is full: it confirms nothing, and the others go on without it."""
+"""Handles a full disk. The node acknowledges nothing, and the other nodes continue without it."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _logger = logging.getLogger(__name__)
 
 
 async def once_there_is_room(tasks: Tasks, write: Callable[[], Awaitable[T]]) -> T:
-    """Writes, as soon as that is possible."""
+    """Runs `write`, and retries for as long as the disk is full."""
     is_told = False
     while True:
         try:

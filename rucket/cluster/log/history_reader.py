@@ -1,7 +1,8 @@
-"""The log of a cluster, as one node reads it: its own, and what came before that from other nodes.
+"""Reads the cluster's log from the local WAL, and older records from other nodes.
 
-A node that joined with a checkpoint of others has the log only from there on, and may have to go on
-with what earlier leaders followed. All nodes have the same commands under the same numbers.
+A node that joined from a checkpoint has the log only from that position onward, but may have to
+continue work that earlier leaders began before that position. All nodes store the same commands
+under the same sequence numbers.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ _PIECE_SIZE_BYTES: Final = 1024 * 1024
 
 
 class ClusterLog(LogOfNode):
-    """Reads the log, wherever it still is."""
+    """Reads log records from whichever node still has them."""
 
     def __init__(self, own: LogOfNode, members: Members) -> None:
         self._own = own
@@ -37,9 +38,11 @@ class ClusterLog(LogOfNode):
 
     @override
     def read(self, after: int, last: int, size_bytes_max: int) -> Sequence[LogEntry]:
-        """Raises:
-        LogPositionLostError: no node has the record behind `after`.
-        DeviceUnavailableError: a node may have it that doesn't answer, and isn't out yet.
+        """Reads records from the local WAL, or from another node if they are too old.
+
+        Raises:
+            LogPositionLostError: No node has the record that follows `after`.
+            DeviceUnavailableError: A node that may have the record is unreachable but not yet out.
         """
         try:
             return self._own.read(after, last, size_bytes_max)
@@ -53,7 +56,7 @@ class ClusterLog(LogOfNode):
             except DeviceUnavailableError:
                 awaited += [member.name] if member.name in counted else []
             except DeviceError:
-                continue  # it lacks them as well, or is of an earlier release
+                continue  # The node lacks the records too, or runs an earlier release.
             else:
                 return [entry for entry in entries if entry.sequence_number <= last]
         if awaited:
@@ -71,11 +74,11 @@ class ClusterLog(LogOfNode):
 def read_for_others(
     disk: Disk, directory: str, open_index: Callable[[], ClosableIndex], after: int
 ) -> Sequence[LogEntry]:
-    """The first records behind `after` of the log in `directory`, for another node. Blocks.
+    """Reads the first records after `after` from the WAL, on behalf of another node. Blocks.
 
     Raises:
-        LogPositionLostError: the log doesn't reach back that far, or not as far as that yet.
-        OperatingError: they can't be read.
+        LogPositionLostError: The records were discarded or have not been applied yet.
+        OperatingError: The records are unreadable.
     """
     with closing(open_index()) as index, index.snapshot() as snapshot:
         applied, _ = applied_position(snapshot)

@@ -1,8 +1,8 @@
-"""Learners: nodes without a vote, which follow the log as the leader tells them. Pure.
+"""Replication to learners, which are nodes that follow the log without voting. No I/O.
 
-They are told of commands as soon as these are committed. Only the newest are kept in memory for
-that: a node that is further behind, or has missed some, fetches (`rucket.cluster.log.catch_up`),
-and is told of new ones from there on.
+The leader sends commands to the learners as soon as the commands are committed. Only the newest
+commands are cached for that purpose. A learner that lags further or has missed commands fetches
+them (`rucket.cluster.log.catch_up`), and then receives new commands again.
 """
 
 from __future__ import annotations
@@ -19,28 +19,28 @@ if TYPE_CHECKING:
     from rucket.cluster.consensus.journal import Anchor
 
 TOLD_AGAIN_S: Final = 0.15
-"""A leader without anything new says so after so long."""
+"""The interval at which an idle leader sends heartbeats to the learners."""
 
 KEPT_COUNT_MAX: Final = 4096
 KEPT_SIZE_BYTES_MAX: Final = 2 * 1024 * 1024
 
 
 class Learners:
-    """The learners that a leader knows, and the commands that they may lack.
+    """The leader's view of the learners, with a cache of the commands that they may lack.
 
     Attributes:
-        positions: the last command that each has, by name.
+        positions: The last command of each learner, by name.
     """
 
     def __init__(self) -> None:
         self.positions: dict[str, int] = {}
-        self._sent: dict[str, int] = {}  # the last command that each was told of
+        self._sent: dict[str, int] = {}  # The last command sent to each learner.
         self._kept: deque[LogEntry] = deque()
         self._size_bytes = 0
         self._told: tuple[float, int] = (0.0, 0)
 
     def committed(self, entries: Sequence[LogEntry]) -> None:
-        """Keeps what has just been applied, whichever node leads: this one may, soon."""
+        """Caches newly applied commands. Followers do so too, because they may become leader."""
         self._kept += entries
         self._size_bytes += sum(len(entry.payload) for entry in entries)
         while len(self._kept) > KEPT_COUNT_MAX or self._size_bytes > KEPT_SIZE_BYTES_MAX:
@@ -52,24 +52,25 @@ class Learners:
         return self._kept[position] if 0 <= position < len(self._kept) else None
 
     def follows(self, name: str, position: int) -> None:
-        """A node says which command is its last."""
+        """Records the last command that a learner reports."""
         self.positions[name] = position
         self._sent.setdefault(name, position)
 
     def fetches(self, name: str) -> None:
-        """It has missed something; what it is told of meanwhile would be of no use."""
+        """Stops sending commands to a learner that is catching up and could not use them."""
         self._sent.pop(name, None)
 
     def lost(self, name: str) -> None:
-        """No other node knows what has reached it."""
+        """Forgets a disconnected learner, whose position is now unknown."""
         self.positions.pop(name, None)
         self._sent.pop(name, None)
 
     def news(
         self, names: Iterable[str], anchor: Anchor, hlc: int, now_s: float
     ) -> Mapping[str, Leads]:
-        """The message for each learner, now that all is applied up to `anchor`, whose last command
-        has the stamp `hlc`.
+        """Returns the message for each learner.
+
+        All entries up to `anchor` are applied, and `hlc` is the timestamp of the last command.
         """
         told_s, told_index = self._told
         if anchor.index == told_index and now_s - told_s < TOLD_AGAIN_S:
@@ -93,12 +94,12 @@ class Learners:
 
 
 class Told(NamedTuple):
-    """The next work of a learner.
+    """The next work for a learner.
 
     Attributes:
-        leader: the one that has told it last.
-        anchor: an entry up to which it has everything then.
-        lacks_some: whether there are others to be fetched, from `teller`.
+        leader: The leader that sent the latest message.
+        anchor: The entry that the learner reaches by applying `commands`.
+        lacks_some: Whether further commands must be fetched from `teller`.
     """
 
     leader: str
@@ -109,11 +110,11 @@ class Told(NamedTuple):
 
 
 class Learner:
-    """A node without a vote, as it follows the leader.
+    """The state of this node while it follows the leader as a learner.
 
     Attributes:
-        anchor: up to where it has followed; None for a node that votes, or hasn't followed yet.
-        is_compared: whether its log has been found to be the cluster's.
+        anchor: The position reached. None if the node is a voter or has not followed a leader yet.
+        is_compared: Whether the local WAL is known to match the cluster's history.
     """
 
     def __init__(self) -> None:
@@ -122,20 +123,21 @@ class Learner:
         self._told: list[tuple[str, Leads]] = []
 
     def hear(self, name: str, leads: Leads) -> None:
-        """Keeps what the leader says for the next step."""
+        """Stores a message from the leader for the next step."""
         self._told.append((name, leads))
 
     def follow(self, anchor: Anchor) -> None:
-        """The node has all commands up to an entry, and no vote."""
+        """Records that the node is a learner and has all commands up to `anchor`."""
         self.anchor, self.is_compared = anchor, True
 
     def stop(self) -> None:
-        """The node is to vote."""
+        """Stops following, because the node is becoming a voter."""
         self.anchor, self._told = None, []
 
     def take(self, last: int, last_hlc: int) -> Told | None:
-        """The work that follows from the leader's messages, for a node that has commands up to
-        `last`, which has the stamp `last_hlc`; None if there was no message.
+        """Returns the work from the leader's pending messages, or None if there are no messages.
+
+        `last` and `last_hlc` are the sequence number and timestamp of this node's last command.
         """
         told, self._told = self._told, []
         if not told:
@@ -155,10 +157,10 @@ class Learner:
 
 
 def commands_behind(leads: Leads, last: int, last_hlc: int) -> list[LogEntry] | None:
-    """The commands that a node lacks, of those that it is told of.
+    """Returns the commands in a leader's message that this node lacks.
 
     Returns:
-        None if it lacks others as well, or has had another history so far.
+        None if the node also lacks earlier commands, or has a different history.
     """
     missing = leads.anchor.sequence_number - last
     known = len(leads.commands) - missing
@@ -166,7 +168,7 @@ def commands_behind(leads: Leads, last: int, last_hlc: int) -> list[LogEntry] | 
         return []
     hlc = leads.commands[known - 1][0] if known > 0 else leads.previous_hlc
     if missing == 0 and not hlc:
-        return []  # a leader of an earlier release doesn't say it
+        return []  # A leader of an earlier release sends no timestamp.
     if known < 0 or hlc != last_hlc:
         return None
     return [

@@ -1,6 +1,6 @@
-"""A node's own read lease: when it asks for one, and when it has it.
+"""Requests and tracks this node's read lease.
 
-`rucket.cluster.consensus.leases` says what a lease rests on.
+`rucket.cluster.consensus.leases` explains why leases are safe.
 """
 
 from __future__ import annotations
@@ -15,33 +15,34 @@ if TYPE_CHECKING:
     from rucket.ports.clock import Clock
 
 QUIET_S: Final = 0.25
-"""A node asks for a lease after so long without a new entry: with one, the next write waits for
-this node as well.
+"""A node requests a lease only after this long without a new entry, because a lease makes the next
+write wait for this node too.
 """
 
 
 class LeaseHolder:
-    """The lease of one node.
+    """The read lease of this node.
 
     Args:
-        lease: tells the node's other processes of it.
+        lease: Publishes the lease to the other processes of this node.
     """
 
     def __init__(self, clock: Clock, lease: ReadLease | None = None) -> None:
         self._clock, self._lease = clock, lease or ReadLease()
-        self._lease.end()  # it was that of a process before
+        self._lease.end()  # Any existing lease belonged to a previous process.
         self._asked_s = self._given_s = 0.0
         self._asked_term = self._given_term = 0
         self._quiet_since_s = clock.monotonic_s()
 
     @property
     def is_valid(self) -> bool:
-        """Whether the index shows now all that is acknowledged."""
+        """Whether the index currently reflects all acknowledged writes."""
         return self._lease.is_valid(self._clock.monotonic_s())
 
     def is_wanted(self, member: Member) -> bool:
-        """Whether to ask for a lease with the question that is about to go to the leader. If so,
-        this node has promised what a lease rests on.
+        """Returns whether the next read index request should ask for a lease.
+
+        If so, this method also makes the promise not to vote that a lease requires.
         """
         now_s = self._clock.monotonic_s()
         if now_s - self._quiet_since_s < QUIET_S or not member.may_have_lease:
@@ -51,15 +52,18 @@ class LeaseHolder:
         return True
 
     def begin(self, member: Member) -> None:
-        """The leader has given the lease that was asked for last. It counts from the question: when
-        that was answered is known to the leader alone.
+        """Starts the most recently requested lease, which the leader has granted.
+
+        The lease counts from the time of the request, because only the leader knows the time of the
+        grant.
         """
         self._given_s, self._given_term = self._asked_s, self._asked_term
         self.adjust(member)
 
     def adjust(self, member: Member) -> None:
-        """Suspends the lease while there are entries that aren't applied, and ends it with the term
-        or the vote. To be called before others hear of new entries, and once they are applied.
+        """Suspends the lease while entries are unapplied, and ends it if the term or role changes.
+
+        Call this method before acknowledging new entries, and again after applying them.
         """
         journal = member.journal
         is_current = journal.last_index == member.applied

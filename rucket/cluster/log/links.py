@@ -1,13 +1,10 @@
-"""Connections between nodes for metadata: one to each other node, to send, and one from each, to
-receive.
+"""The metadata connections between nodes: one outgoing and one incoming connection per peer.
 
-::
+A link is up once both nodes have exchanged handshakes. A link that fails or stays silent for too
+long is reconnected after a pause.
 
-    connect ─> greet ─> be greeted: the link is up ─> messages ─> lost: again after a pause
-                 └───── nothing heard for long ─────┘
-
-A greeting says under which name a node takes part in consensus: that changes with its journal, so
-that nobody takes a node that has lost its vote for the one that had it.
+The handshake carries the node's consensus name. That name changes whenever the Raft log is
+replaced, so a node that has lost the record of its vote is never mistaken for the former voter.
 """
 
 from __future__ import annotations
@@ -36,13 +33,15 @@ _RECONNECT_S: Final = 0.2
 _GREETING_S_MAX: Final = 5.0
 _SILENCE_S_MAX: Final = 5.0
 _FAILURES_UNTOLD_MAX: Final = 5
-"""A node that is started again is away for longer than that, and one line is worth it."""
+"""Up to this many failed attempts are not logged. A restart takes longer and is worth a log
+line.
+"""
 
 _logger = logging.getLogger(__name__)
 
 
 def node_of(name: str) -> str:
-    """The node behind a name in consensus."""
+    """Returns the node name that is part of a consensus name."""
     return name.partition("/")[0]
 
 
@@ -50,31 +49,32 @@ class LinkUser(Protocol):
     """The receiver of messages and changes of the links."""
 
     def greeting(self) -> tuple[int, Greeting]:
-        """This node's term and its present greeting."""
+        """Returns this node's term and current handshake."""
         ...
 
     def greeted(self, greeting: Greeting, asked_s: float | None = None) -> None:
-        """Another node has said who it is; as an answer to what was said at `asked_s`, if that is
-        given, by the monotonic clock.
+        """Handles a peer's handshake.
+
+        If the handshake is a response, `asked_s` is the monotonic time of the request.
 
         Raises:
-            ConnectionLostError: it isn't listened to now.
+            ConnectionLostError: This node does not currently accept messages from the peer.
         """
         ...
 
     def link_up(self, name: str) -> None:
-        """There is a way to another node."""
+        """Called when the link to a node is established."""
         ...
 
     def link_down(self, name: str) -> None:
-        """It is gone; what was sent lately may not have arrived."""
+        """Called when the link to a node is lost. Recent messages may not have arrived."""
         ...
 
     def received(self, name: str, term: int, message: Message) -> None:
-        """Another node says something.
+        """Handles a message from another node.
 
         Raises:
-            ConnectionLostError: it isn't listened to now.
+            ConnectionLostError: This node does not currently accept messages from the peer.
         """
         ...
 
@@ -85,20 +85,20 @@ class _Link:
     def __init__(self) -> None:
         self.is_wanted = True
         self.connection: Connection | None = None
-        self.name = ""  # of the other node; empty while there is none
-        self.greeted_s: deque[float] = deque()  # when each greeting went that isn't answered yet
+        self.name = ""  # The peer's consensus name. Empty while the link is down.
+        self.greeted_s: deque[float] = deque()  # The send times of unanswered handshakes.
         self._failure_count = 0
         self._told = ""
 
     def failed(self, error: ConnectionLostError) -> None:
-        """The other node couldn't be reached. The log says why, once for each reason."""
+        """Records a failed connection attempt, and logs each distinct reason once."""
         self._failure_count += 1
         if self._failure_count > _FAILURES_UNTOLD_MAX and str(error) != self._told:
             self._told = str(error)
             _logger.warning("no connection for metadata to another node: %s", error)
 
     def made(self, node: str) -> None:
-        """The other node is there."""
+        """Records a successful connection."""
         if self._told:
             _logger.warning("node %s is connected for metadata again", node)
         self._failure_count, self._told = 0, ""
@@ -123,36 +123,37 @@ class Links:
         self._listener: Listener | None = None
 
     async def start(self) -> None:
-        """Listens, and connects to all others, as often as it takes."""
+        """Starts listening, and keeps connecting to all other nodes."""
         self._listener = await self._transport.listen(self._serve)
         for node in self._links:
             self._tasks.spawn_essential(self._keep(node), f"link-{node}")
 
     def keep_to(self, nodes: Collection[str]) -> None:
-        """Has links to these others from now on, and to no others."""
+        """Maintains links to exactly these nodes from now on."""
         for node, link in self._links.items():
             link.is_wanted = node in nodes
             if not link.is_wanted and link.connection is not None:
                 link.connection.close()
         for node in sorted(set(nodes) - self._links.keys()):
             self._links[node] = _Link()
-            if self._listener is not None:  # else `start` has yet to come to it
+            if self._listener is not None:  # Otherwise `start` spawns the task.
                 self._tasks.spawn_essential(self._keep(node), f"link-{node}")
 
     def close(self) -> None:
-        """Listens no more."""
+        """Stops listening."""
         if self._listener is not None:
             self._listener.close()
 
     def send(self, name: str, term: int, message: Message) -> None:
-        """Sends to a node, if there is a way to it under this very name."""
+        """Sends a message if a link to the node is up under exactly this consensus name."""
         link = self._links.get(node_of(name))
         if link is not None and link.name == name and link.connection is not None:
             link.connection.send(encode_envelope((term, message)))
 
     def greet(self, nodes: Collection[str] | None = None) -> None:
-        """Tells the reachable ones of these nodes, or of all, what there is to say of this node
-        now; they answer with the same of them.
+        """Sends a new handshake to the given nodes, or to all nodes, if they are reachable.
+
+        Each node responds with its own handshake.
         """
         for node in self._links if nodes is None else nodes:
             link = self._links.get(node)
@@ -183,7 +184,7 @@ class Links:
             await self._tasks.sleep(_RECONNECT_S)
 
     async def _use(self, link: _Link, node: str, connection: Connection) -> NoReturn:
-        """Speaks to another node; what comes back over this connection are greetings alone."""
+        """Runs an outgoing connection, over which the peer sends only handshakes."""
         link.connection = connection
         link.greeted_s.clear()
         self._greet(link, connection)
@@ -202,8 +203,10 @@ class Links:
                 self._user.link_down(name)
 
     async def _hear(self, link: _Link, connection: Connection) -> list[bytes]:
-        """The next messages. A process that hangs keeps its connections: one that has said nothing
-        for long is greeted, and has to answer.
+        """Returns the next messages.
+
+        A hung process keeps its connections open. A peer that is silent for too long is therefore
+        sent a handshake and must respond.
         """
         try:
             return await self._tasks.within(_SILENCE_S_MAX, connection.receive())
@@ -220,7 +223,7 @@ class Links:
             self._user.link_up(greeting.name)
 
     async def _serve(self, connection: Connection, node: str) -> None:
-        """Listens to another node, which greets first."""
+        """Serves an incoming connection, which must begin with a handshake."""
         name = ""
         messages = await self._tasks.within(_GREETING_S_MAX, connection.receive())
         while True:

@@ -1,4 +1,4 @@
-"""Outages in the log of a node: without a quorum, requests are answered 503."""
+"""Logs outages, during which requests fail with 503 because there is no quorum."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ if TYPE_CHECKING:
 LOOK_S: Final = 1.0
 
 PATIENCE_S: Final = 5.0
-"""An election takes less, and needs no report."""
+"""A normal election takes less time than this and is not logged."""
 
 _logger = logging.getLogger(__name__)
 
 
 async def report_outages(tasks: Tasks, log: ReplicatedLog) -> NoReturn:
-    """Logs when there is no leader, once for each reason, and when there is one again."""
+    """Logs the loss of the leader, once per reason, and logs the recovery."""
     told = ""
     look_count = 0
     while True:
@@ -36,7 +36,7 @@ async def report_outages(tasks: Tasks, log: ReplicatedLog) -> NoReturn:
 
 
 async def _trouble(log: ReplicatedLog) -> str:
-    """Why there is no leader; empty where there is one."""
+    """Returns the reason why there is no leader, or an empty string if there is a leader."""
     if log.view().leader:
         return ""
     try:

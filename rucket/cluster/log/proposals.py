@@ -1,13 +1,12 @@
-"""Proposals: commands of this node on their way into the cluster's log, each of which arrives once.
+"""Forwards this node's commands to the leader, so that each is committed at most once.
 
-The leader takes them. As long as it leads, proposals are numbered and sent again over a new
-connection, and the leader leaves out the numbers that it has. After an election their fate is
-unknown at first. But as soon as an entry of the new term is applied here, so is every entry of
-earlier terms that there will ever be: a proposal that hasn't arrived by then never will, and goes
-to the new leader.
+Proposals are numbered and are resent over a new connection, and the leader drops duplicates. After
+an election, the outcome of the pending proposals is unknown at first. Once an entry of the new term
+is applied locally, all surviving entries of earlier terms are applied too. A proposal that is still
+pending then was lost, and is sent to the new leader.
 
-Each proposal has a deadline. One that is sent after its client was told that the outcome is unknown
-would undo what that client, or another one, has written since; it is given up before that.
+Each proposal is abandoned at a deadline, before its client is told that the outcome is unknown. A
+later resend could overwrite data that was written in the meantime.
 """
 
 from __future__ import annotations
@@ -24,21 +23,23 @@ if TYPE_CHECKING:
     from rucket.ports.log import LogEntry
 
 WAITING_S_MAX: Final = 20.0
-"""Less than gateways wait (`rucket.service.gateway.ServiceSettings.commit_timeout_s`)."""
+"""Shorter than the gateway's timeout
+(`rucket.service.gateway.ServiceSettings.commit_timeout_s`).
+"""
 
 _FORWARDED_BYTES_MAX = 4 * 1024 * 1024
 
 
 class Proposals:
-    """Proposals that aren't applied here yet.
+    """This node's proposals that have not yet been applied locally.
 
     Args:
-        session: of this process; no other has it.
+        session: A unique identifier of this process.
     """
 
     def __init__(self, session: bytes) -> None:
         self._session = session
-        self._numbers: dict[bytes, int] = {}  # in the order in which they are to go
+        self._numbers: dict[bytes, int] = {}  # In sending order.
         self._submitted_s: dict[bytes, float] = {}
         self._size_bytes = 0
         self._last_number = 0
@@ -49,10 +50,10 @@ class Proposals:
         return len(self._numbers)
 
     def submit(self, payload: bytes, now_s: float) -> None:
-        """Takes a command.
+        """Queues a command.
 
         Raises:
-            OverloadedError: too many wait.
+            OverloadedError: Too many commands are pending.
         """
         size_bytes = self._size_bytes + len(payload)
         count = len(self._numbers)
@@ -65,7 +66,7 @@ class Proposals:
         self._size_bytes = size_bytes
 
     def applied(self, entries: Sequence[LogEntry]) -> None:
-        """Takes note of commands that are applied, whichever node has sent them."""
+        """Removes the pending proposals that are among the applied commands."""
         if not self._numbers:
             return
         for entry in entries:
@@ -77,9 +78,7 @@ class Proposals:
             self._size_bytes -= len(payload)
 
     def give_up(self, now_s: float) -> list[bytes]:
-        """Forgets proposals that have waited for too long, and returns them. A leader that has been
-        sent one may still have it, or not.
-        """
+        """Removes and returns the expired proposals, which a leader may still commit."""
         late: list[bytes] = []
         for payload, submitted_s in self._submitted_s.items():
             if now_s - submitted_s < WAITING_S_MAX:
@@ -90,7 +89,7 @@ class Proposals:
         return late
 
     def for_leader(self, term: int, leader: str) -> list[Forward]:
-        """The proposals to send now to the leader of a term of which an entry is applied here."""
+        """Returns the proposals to send now. An entry of `term` must have been applied locally."""
         if (term, leader) != self._leader:
             self._leader = (term, leader)
             self._unsent = list(self._numbers)
@@ -100,7 +99,7 @@ class Proposals:
         for payload in self._unsent:
             number = self._numbers.get(payload)
             if number is None:
-                continue  # applied meanwhile, or given up
+                continue  # Already applied or expired.
             is_next = number == first + len(payloads)
             if payloads and (not is_next or size_bytes > _FORWARDED_BYTES_MAX):
                 messages.append(Forward(self._session, first, tuple(payloads)))
@@ -115,13 +114,13 @@ class Proposals:
         return messages
 
     def connection_lost(self, name: str) -> None:
-        """Has all be sent again that went to a node which hasn't answered with them yet."""
+        """Schedules all pending proposals to be resent if the lost node is the leader."""
         if name == self._leader[1]:
             self._leader = (0, "")
 
 
 class AcceptedProposals:
-    """Proposals of all nodes that the leader has taken, and not put into the log yet."""
+    """The proposals of all nodes that the leader has accepted but not yet appended to the log."""
 
     def __init__(self) -> None:
         self._term = 0
@@ -132,8 +131,8 @@ class AcceptedProposals:
         return bool(self._payloads)
 
     def take(self, term: int, name: str, message: Forward) -> None:
-        """Takes what another node, or this one, wants to be in the log, in a term that this one
-        leads. What it took before in that term, it leaves out.
+        """Accepts a node's proposals in this leader's term, and drops duplicates within the
+        term.
         """
         self._begin(term)
         key = (name, message.session)
@@ -144,7 +143,9 @@ class AcceptedProposals:
         self._last_numbers[key] = max(known, last)
 
     def next_batch(self, term: int, count_max: int, size_bytes_max: int) -> list[bytes]:
-        """The next ones to put into the log in a term; none that were taken in another."""
+        """Returns the next batch to append. Proposals that were accepted in another term are
+        dropped.
+        """
         self._begin(term)
         size_bytes = count = 0
         for count, payload in enumerate(self._payloads):

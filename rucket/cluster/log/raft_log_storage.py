@@ -1,7 +1,8 @@
-"""A node's journal, and the storage that has its records.
+"""The persistent storage of a node's Raft log, which the code calls the journal.
 
-A vote is worth what its node remembers. So a journal that can't be read, or is older than others
-know it, is set aside: the node goes on with an empty one, under another name.
+Raft is safe only if voters keep their state. A journal that is corrupt, or older than other nodes
+know it to be, is therefore moved aside. The node continues with an empty journal under a new
+consensus name.
 """
 
 from __future__ import annotations
@@ -24,22 +25,24 @@ if TYPE_CHECKING:
     from rucket.store.wal.wal import Wal
 
 JOURNAL_SIZE_BYTES_MAX: Final = 64 * 1024 * 1024
-"""So much is kept for nodes that are behind; a node that needs more fetches commands."""
+"""The amount of Raft log that is retained for lagging nodes. Older commands are fetched from the
+WAL.
+"""
 
 _REMEMBER_S: Final = 5.0
-"""As often at most what is heard of other journals is saved."""
+"""The minimum interval between saves of the other voters' record numbers."""
 
 _logger = logging.getLogger(__name__)
 
 
 class StoredJournal:
-    """Call `open` first, in a thread that may block.
+    """The journal and its storage. Call `open` first, in a thread that may block.
 
     Args:
-        make_storage: a log, which is always synced.
+        make_storage: Creates a log that syncs every write.
 
     Attributes:
-        memory: what the node knows of other journals.
+        memory: The record numbers that this node has seen from other journals.
     """
 
     def __init__(
@@ -57,14 +60,14 @@ class StoredJournal:
 
     @property
     def record_number(self) -> int:
-        """Of the newest record that no crash can take."""
+        """The number of the newest durable record."""
         return self.storage.synced_sequence_number
 
     def open(self, last: int) -> None:
-        """Brings back what was written, for a node that has commands up to `last`.
+        """Loads the journal of a node whose WAL ends at the command `last`.
 
         Raises:
-            UnknownFormatError: a newer Rucket wrote it.
+            UnknownFormatError: A newer release wrote the journal.
         """
         self.memory.load()
         try:
@@ -91,8 +94,9 @@ class StoredJournal:
             journal.begin(self._random.token_bytes(4).hex())
 
     def _begin_anew(self, error: OperatingError) -> None:
-        """Goes on with a journal that is empty: under another name, for what this node has
-        promised is lost with the old one.
+        """Moves the journal aside and starts an empty journal.
+
+        The node gets a new consensus name, because its votes and acknowledgements are lost.
         """
         incarnation = self._random.token_bytes(4).hex()
         kept = f"{self._directory}-damaged-{incarnation}"
@@ -103,7 +107,7 @@ class StoredJournal:
             kept,
         )
         self.storage.close()
-        self.memory.save()  # first: without its journal this node looks as if it was new
+        self.memory.save()  # Save first, or a node without a journal would look new.
         self._disk.make_directory(kept)
         for name in self._disk.list_directory(self._directory):
             self._disk.rename(f"{self._directory}/{name}", f"{kept}/{name}")
@@ -114,16 +118,16 @@ class StoredJournal:
         self.journal.begin(incarnation)
 
     async def write(self) -> None:
-        """Makes durable what has changed."""
+        """Makes the pending changes durable."""
         if payloads := self.journal.take_unwritten():
             records = await once_there_is_room(self._tasks, lambda: self.storage.append(payloads))
             self.journal.written(records)
 
     async def let_go(self, applied: int, synced_sequence_number: int) -> None:
-        """Lets go of what it needn't keep any more.
+        """Compacts the journal if it exceeds the size limit.
 
         Args:
-            synced_sequence_number: the last command that is durable in the log of commands.
+            synced_sequence_number: The last command that is durable in the WAL.
         """
         journal = self.journal
         if journal.size_bytes <= JOURNAL_SIZE_BYTES_MAX:
@@ -138,15 +142,16 @@ class StoredJournal:
             await self.write()
             await self._tasks.run_blocking(self.storage.discard_before, record_number)
 
-    # --- what is heard of other journals
+    # --- Record numbers of other journals
     def hear_of(self, name: str, record_number: int) -> bool:
-        """Takes note of how far another voter's journal goes; returns whether that is news."""
+        """Records the last record number of another voter, and returns whether it is new."""
         votes = name in self.journal.members_at(self.journal.last_index)
         return votes and self.memory.hear(name, record_number)
 
     async def remember(self) -> NoReturn:
-        """Saves what was heard of voters: this node may be started again when no other is left
-        that knows it.
+        """Periodically saves the other voters' record numbers.
+
+        After a restart, this node may be the only node that knows these numbers.
         """
         while True:
             await self._tasks.sleep(_REMEMBER_S)
@@ -164,15 +169,16 @@ class StoredJournal:
         return self.memory.is_unsaved and bool(self.journal.members_at(self.journal.last_index))
 
     def close(self) -> None:
-        """Saves what was heard, and gives the files back."""
+        """Saves the record numbers and closes the files."""
         if self._has_news:
             with suppress(OperatingError):
                 self.memory.save()
         self.storage.close()
 
     async def end_as_earlier_state(self, own: str, known: int, node: str) -> NoReturn:
-        """Has the node called `own` begin again without a vote, before it says anything to `node`,
-        which knows of a record that this journal lacks.
+        """Makes this node, `own`, restart without a vote, because its journal was rolled back.
+
+        `node` knows a record that this journal lacks, and must not receive any further message.
         """
         record_number = self.record_number
         self.journal.outdate(known)

@@ -1,8 +1,7 @@
-"""Read barriers: a read waits until this node shows all writes that any node acknowledged before
-it.
+"""Read barriers, which delay a read until this node has applied all earlier acknowledged writes.
 
-One question to the leader serves all readers that wait when it is asked; a later one waits for the
-next one (Ongaro's thesis, 2014, §6.4).
+One read index request serves all readers that are waiting when the request is sent. A later reader
+waits for the next request (Ongaro's thesis, 2014, §6.4).
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Promise, Tasks
 
 ANSWER_S_MAX: Final = 1.0
-"""After that the question is asked again, maybe of another node."""
+"""After this time the request is repeated, possibly to another node."""
 
 
 _SESSION_BITS: Final = 31
@@ -22,11 +21,11 @@ _COUNT_BITS: Final = 32
 
 
 class ReadBarriers:
-    """The reads that wait.
+    """The reads that are waiting for a read index.
 
     Args:
-        session: 4 random bytes: an answer may be to a question of the process before, and would say
-            nothing of what was acknowledged since.
+        session: Four random bytes that identify this process. A response to a previous process
+            would not cover the writes that were acknowledged since then.
     """
 
     def __init__(self, tasks: Tasks, session: bytes) -> None:
@@ -39,13 +38,15 @@ class ReadBarriers:
         self.number = (int.from_bytes(session, "big") >> 32 - _SESSION_BITS) << _COUNT_BITS
 
     def wait(self) -> Promise[None]:
-        """To be awaited: this node shows all that was acknowledged before the call."""
+        """Returns a promise that resolves when all writes acknowledged before the call are
+        applied.
+        """
         promise: Promise[None] = self._tasks.promise()
         self._coming.append(promise)
         return promise
 
     def has_question(self, now_s: float) -> bool:
-        """Whether the leader has to be asked now; its answer will count for `number`."""
+        """Returns whether a request must be sent now. If so, `number` identifies the request."""
         is_late = now_s - self._asked_s > ANSWER_S_MAX
         if not is_late if self._asked else not self._coming:
             return False
@@ -57,9 +58,10 @@ class ReadBarriers:
         return True
 
     def answered(self, number: int, index: int) -> None:
-        """The leader says up to which entry this node has to be; 0 if it doesn't know. That is for
-        all readers that waited when it was asked: a late answer, too, or none would do while all
-        are late.
+        """Handles the leader's read index, which is 0 if the leader does not know it.
+
+        The index applies to all readers that were waiting when the request was sent. Late responses
+        count too, because otherwise no read would finish while all responses are late.
         """
         if number >> _COUNT_BITS != self.number >> _COUNT_BITS:
             return
@@ -69,10 +71,10 @@ class ReadBarriers:
             self._answered += [(index, promises) for promises in done]
             self.applied(self._applied)
         elif number == self.number:
-            self._asked_s = 0.0  # the leader of now may know
+            self._asked_s = 0.0  # Retry at once with the current leader.
 
     def applied(self, index: int) -> None:
-        """Wakes readers that have waited for what is applied now."""
+        """Wakes the readers whose read index is now applied."""
         self._applied = index
         waiting = []
         for wanted, promises in self._answered:
@@ -84,7 +86,7 @@ class ReadBarriers:
         self._answered = waiting
 
     def fail(self, error: OperatingError) -> None:
-        """Tells all waiting readers that no node can be asked."""
+        """Fails all waiting readers, because no leader is available."""
         groups = [self._coming, *(promises for _, promises in self._asked + self._answered)]
         for promise in (promise for group in groups for promise in group):
             promise.set_exception(error)

@@ -1,25 +1,23 @@
-"""The log of a cluster of several nodes: the `Log` port over consensus.
+"""Implements the `Log` port for a cluster, on top of Raft.
 
-::
+A submitted command is forwarded to the leader, which appends a batch of commands as one Raft entry.
+The entry is committed when a majority has stored it. Every node then appends the commands to its
+WAL and applies them.
 
-    submit ─> own commands ─> who leads ─> a batch = an entry ─> journals of a majority: committed
-                                                                       │ on every member
-                                     own log of commands <─────────────┘ ─> apply ─> answer
+Each node keeps two logs. The Raft log, or *journal*, holds terms, votes and entries that may still
+be truncated, and is synced before other nodes learn of a change. The *WAL* holds only committed
+commands, exactly as on a single node. The WAL needs no sync of its own, because the journal still
+has any commands that a power loss destroys. Events, checkpoints, backups and repair therefore read
+the same WAL with one node or many, and a single node can join a cluster without conversion.
 
-Each node keeps two logs. The *journal* has what consensus needs: entries that may still be taken
-back, terms, votes; it is synced before others hear of it. The *log of commands* is that of a single
-node: what is committed, and nothing else. It needs no sync of its own, for what a power cut takes
-of it is in the journal still. So whatever reads a log, events, checkpoints, backups, repairs, is
-the same with one node and with several, and a single node becomes one of several as it is.
+All nodes apply the same commands with the same sequence numbers and timestamps. Each timestamp is
+derived from the previous timestamp and the time that the leader assigned to the batch.
 
-Nodes apply the same commands with the same numbers and stamps; a stamp follows from the one
-before it and the time that the leader gave the batch.
+A node that does not vote (`rucket.cluster.log.voters`) receives the committed commands from the
+leader (`rucket.cluster.log.learners`), and serves clients like any other node.
 
-A node that doesn't vote (`rucket.cluster.log.voters`) is told by the leader what is committed
-(`rucket.cluster.log.learners`). For its clients it is a node like any other.
-
-`State` has what a node does in its cluster. Without a majority it keeps its state, and refuses
-commands until there is a leader again.
+`State` lists the roles of a node. Without a majority, a node keeps its role and rejects commands
+until there is a leader again.
 """
 
 from __future__ import annotations
@@ -91,19 +89,19 @@ if TYPE_CHECKING:
     from rucket.store.wal.wal import Wal
 
 TOLD_MAX: Final = 10_000
-"""With so many messages that this node hasn't come to, others are cut off, and try again."""
+"""When this many messages are unprocessed, peers are disconnected and must retry."""
 
 _TICK_S: Final = 0.03
 _BATCH_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
 _BATCH_COUNT_MAX: Final = 4096
 _GREET_AGAIN_S: Final = 0.5
 _PASS_ON_S: Final = 1.0
-"""As often at most the leader tells all how far each voter's journal goes."""
+"""The minimum interval at which the leader broadcasts the voters' record numbers."""
 
 _ASK_ANYBODY_S: Final = 1.0
 
 _SILENCE_PER_ELECTION: Final = 4
-"""After so many times the shortest election without a leader, no caller waits for one."""
+"""Requests fail once there has been no leader for this many minimum election timeouts."""
 
 _logger = logging.getLogger(__name__)
 
@@ -125,7 +123,7 @@ NEXT_STATES: Final = {
     State.FOLLOWER: {State.LEADER, State.JOINING, State.LEARNER},
     State.LEADER: {State.FOLLOWER, State.JOINING, State.LEARNER},
 }
-"""From one step to the next; simulated nodes are held to it."""
+"""The allowed transitions between two steps. The simulation tests enforce them."""
 
 SERVING: Final = frozenset({State.LEARNER, State.FOLLOWER, State.LEADER})
 """The states in which a node can serve clients."""
@@ -133,11 +131,11 @@ SERVING: Final = frozenset({State.LEARNER, State.FOLLOWER, State.LEADER})
 
 @dataclass(frozen=True, slots=True)
 class MemberPorts:
-    """The ports of a node.
+    """The dependencies of a node.
 
     Attributes:
-        commands: the log of commands, which is synced when it is told to.
-        make_journal: the storage of the journal, a log as well, which is always synced.
+        commands: The WAL, which syncs only on request.
+        make_journal: Creates the storage of the Raft log, which syncs every write.
     """
 
     disk: Disk
@@ -152,11 +150,11 @@ class MemberPorts:
 
 
 class ReplicatedLog(Log, LinkUser, CatchingUpUser):
-    """The log, as a node of a group has it. Call `open` first, in a thread that may block.
+    """The replicated log on one node. Call `open` first, in a thread that may block.
 
     Args:
-        nodes: those of all that are known from the beginning (`set_nodes`).
-        lease: this node's read lease.
+        nodes: The names of the nodes that are known at startup. See `set_nodes`.
+        lease: This node's read lease.
     """
 
     def __init__(
@@ -176,7 +174,8 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         )
         self._memory = self._stored.memory
         self._is_memory_news = False
-        self._known_record: tuple[int, str] = (0, "")  # of this journal, and a node that knows it
+        # A record that this journal lacks, and its witness.
+        self._known_record: tuple[int, str] = (0, "")
         self._member: Member | None = None
         self._name = node
         others = sorted(self._nodes.keys() - {node})
@@ -189,7 +188,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         self._barriers = ReadBarriers(ports.tasks, ports.random.token_bytes(4))
         self._lease = LeaseHolder(ports.clock, lease)
         self._events: list[Callable[[], None]] = []
-        self._reachable: set[str] = set()  # connected, and not excluded for their history
+        self._reachable: set[str] = set()  # Connected nodes without a divergent history.
         self._greetings: dict[str, Greeting] = {}
         self._greeted_s = 0.0
         self._wakeup: Promise[None] | None = None
@@ -204,8 +203,9 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         self._learner = Learner()
         self._learners = Learners()
         self._electorate = Electorate(self._commands, ports.clock, self._timing)
-        self._asked: tuple[float, int] = (0.0, 0)  # when anybody was asked last, and how often
-        self._announced: tuple[int, frozenset[str]] = (0, frozenset())  # see `_next_batch`
+        # The time of the last fetch, and the fetch count.
+        self._asked: tuple[float, int] = (0.0, 0)
+        self._announced: tuple[int, frozenset[str]] = (0, frozenset())  # See `_next_batch`.
         self._divergence = Divergence(
             session,
             DivergencePorts(
@@ -220,7 +220,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         )
 
     def set_nodes(self, nodes: Iterable[ClusterNode]) -> None:
-        """Takes note of all nodes that belong to the cluster now. Once it runs."""
+        """Updates the set of nodes in the cluster. Call this only while the log is running."""
         known = {node.name: node for node in nodes}
         if known == self._nodes:
             return
@@ -232,24 +232,25 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
     def _journal(self) -> Journal:
         return self._stored.journal
 
-    # --- opening
+    # --- Opening
     def open(self, applied: int, applied_hlc: int) -> None:
-        """Opens journal and log of commands, and brings into the latter what is committed and a
-        power cut has taken from it. Blocks.
+        """Opens the Raft log and the WAL. Blocks.
+
+        Committed commands that the WAL lost in a power failure are restored from the Raft log.
 
         Args:
-            applied: the last command that the index shows: it is committed.
+            applied: The last command that the index has applied, which is known to be committed.
 
         Raises:
-            CorruptionError: one of them isn't what was written.
-            UnknownFormatError: a newer Rucket wrote them.
+            CorruptionError: One of the logs is corrupt.
+            UnknownFormatError: A newer release wrote one of the logs.
         """
         self._commands.open(applied, applied_hlc)
         self._stored.open(self._commands.last)
         journal, last = self._journal, self._commands.last
         self._name = f"{self._node}/{journal.incarnation}"
         if not journal.members_at(journal.first_index):
-            return  # it has never belonged to a group
+            return  # This node has never belonged to a cluster.
         committed = journal.commit_index
         if journal.is_founded and (applied > last or not journal.is_overtaken):
             committed = max(committed, journal.index_showing(max(last, applied)) or 0)
@@ -265,12 +266,14 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
     def _random(self) -> float:
         return int.from_bytes(self._ports.random.token_bytes(4), "little") / (1 << 32)
 
-    # --- the `Log` port
+    # --- The `Log` port
     @override
     def submit(self, payload: bytes) -> None:
-        """Raises:
-        OverloadedError: too many commands wait already; it wasn't taken.
-        MajorityLostError: there has been no leader for a while; it wasn't taken.
+        """Queues a command for the leader.
+
+        Raises:
+            OverloadedError: Too many commands are pending. The command was not accepted.
+            MajorityLostError: There has been no leader for a while. The command was not accepted.
         """
         if self._is_leaderless():
             raise self._majority_lost()
@@ -279,12 +282,10 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
 
     @override
     async def run(self, apply: ApplyEntries, refuse: RefusePayloads) -> NoReturn:
-        """Applies submitted commands, or refuses them with CommitUnknownError where that takes too
-        long.
-        """
+        """Applies submitted commands. A command that times out fails with `CommitUnknownError`."""
         self._apply, self._refuse = apply, refuse
         self._led_s = self._clock.monotonic_s()
-        await self._stored.write()  # else a restart changes the name that others know by now
+        await self._stored.write()  # Persist the consensus name before peers learn it.
         await self._links.start()
         self._tasks.spawn_essential(self._tick(), "consensus-clock")
         self._tasks.spawn_essential(self._stored.remember(), "region-memory")
@@ -301,8 +302,10 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
 
     @override
     async def read_barrier(self) -> None:
-        """Raises:
-        MajorityLostError: there has been no leader for a while.
+        """Waits until this node has applied all acknowledged writes.
+
+        Raises:
+            MajorityLostError: There has been no leader for a while.
         """
         if self._lease.is_valid:
             return
@@ -326,22 +329,22 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
 
     @override
     def observe(self, hlc: int) -> None:
-        """Stamps follow from the log itself."""
+        """Does nothing, because timestamps are derived from the log itself."""
 
     @override
     def discard_before(self, sequence_number: int) -> None:
         self._commands.log.discard_before(sequence_number)
 
     def close(self) -> None:
-        """Gives the files back."""
+        """Stops listening and closes the files."""
         self._links.close()
         self._stored.close()
         self._commands.log.close()
 
-    # --- how it is
+    # --- Status
     @property
     def state(self) -> State:
-        """The present role of this node."""
+        """The current role of this node."""
         member = self._member
         if member is None:
             return State.FOUNDING
@@ -353,11 +356,11 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
 
     @property
     def is_ready(self) -> bool:
-        """Whether this node can serve clients: it takes part, and knows the leader."""
+        """Whether this node can serve clients, which requires a serving role and a known leader."""
         return self.state in SERVING and self._has_met_leader and not self._is_leaderless()
 
     def view(self) -> ClusterView:
-        """How this node sees its cluster."""
+        """Returns this node's view of the cluster."""
         member = self._member
         leader = "" if self._is_leaderless() else node_of(self._leader or "")
         behind = {} if member is None else member.behind_entries()
@@ -395,19 +398,19 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
 
     @property
     def members(self) -> frozenset[str]:
-        """The nodes that vote, as far as this one knows."""
+        """The node names of the voters that this node knows of."""
         return frozenset(map(node_of, self._voters))
 
     @property
     def _voters(self) -> frozenset[str]:
-        """The same by their names in consensus."""
+        """The consensus names of the voters."""
         if self._learner.anchor is not None:
             return frozenset(self._learner.anchor.members)
         return frozenset() if self._member is None else self._member.members
 
     @property
     def _leader(self) -> str | None:
-        """The leader, as far as this node knows, with the incarnation."""
+        """The consensus name of the leader that this node knows of, or None."""
         member = self._member
         if member is None or not member.has_leader:
             return None
@@ -415,14 +418,14 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         return member.leader if votes or member.is_leader else member.last_leader
 
     def hand_over(self) -> None:
-        """Has another node lead, if this one does: it is about to stop."""
+        """Transfers leadership, if this node is the leader, in preparation for a shutdown."""
         if self._member is not None:
             self._events.append(self._member.transfer)
             self._wake()
 
     @property
     def leads(self) -> bool:
-        """Whether this node leads, as far as it knows."""
+        """Whether this node believes itself to be the leader."""
         return self._member is not None and self._member.is_leader
 
     def _is_leaderless(self) -> bool:
@@ -439,7 +442,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
             is_founded=self._member is not None,
         )
 
-    # --- the links
+    # --- Links
     @override
     def greeting(self) -> tuple[int, Greeting]:
         journal = self._journal
@@ -448,7 +451,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         greeting = Greeting(
             self._name,
             members,
-            # An earlier Rucket knows by this alone that it isn't to found a cluster.
+            # Only a nonzero value keeps an earlier release from bootstrapping a cluster.
             max(self._commands.last, int(has_lost)),
             self._stored.record_number,
             self._memory.of(members),
@@ -481,7 +484,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         self._wake()
 
     def _hear_of(self, name: str, record_number: int) -> None:
-        """Takes note of how far a voter's journal goes, as another node says."""
+        """Records the last record number of a voter, as reported by another node."""
         if name != self._name and self._stored.hear_of(name, record_number):
             self._is_memory_news = True
 
@@ -503,8 +506,9 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
             self._happens(lambda: self._receive(name, term, message))
 
     def _is_of_reads_alone(self, name: str, term: int, message: Message) -> bool:
-        """Whether a message changes nothing that has to be durable: then it needn't wait for the
-        next step, while the present one waits for the disk.
+        """Returns whether a message changes no durable state.
+
+        Such a message can be handled while the current step is waiting for the disk.
         """
         match message:
             case AskPosition():
@@ -515,12 +519,12 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
                 return False
 
     def _refuse_too_much(self) -> None:
-        """A node whose disk is full, or slow, gets more messages than it can handle."""
+        """Drops the connection if messages pile up, as happens when the disk is full or slow."""
         if len(self._events) > TOLD_MAX:
             raise ConnectionLostError("this node is behind with the messages of others")
 
     def _happens(self, event: Callable[[], None]) -> None:
-        """Has something dealt with in the next step, in the order in which it came."""
+        """Queues an event for the next step. Events are handled in order of arrival."""
         self._events.append(event)
         self._wake()
 
@@ -529,7 +533,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
             return
         self._reachable.add(name)
         self._electorate.found(name)
-        self._own.connection_lost(name)  # what went by the one before may not have arrived
+        self._own.connection_lost(name)  # The previous connection may have lost messages.
         if self._member is not None:
             self._member.connected(name)
 
@@ -575,16 +579,16 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
                 self._catching_up.answered(name, message)
             case Behind():
                 member.heard_leader(name, term)
-                self._learner.stop()  # it votes from now on
+                self._learner.stop()  # This node is now a voter.
                 self._fetch(name)
             case Leads():
                 if term >= self._journal.term:
                     self._hear_without_vote(member, name, term, message)
             case Follows(sequence_number) if name in self._reachable:
-                # What comes later than the loss of a link doesn't say that the node is there.
+                # A message that is handled after the link went down must not revive the node.
                 self._learners.follows(name, sequence_number)
             case AppendEntries() if term >= self._journal.term and self._journal.is_founded:
-                self._learner.stop()  # it votes again, or still
+                self._learner.stop()  # This node is a voter.
                 member.receive(name, term, message)
             case _:
                 member.receive(name, term, message)
@@ -597,7 +601,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
             message = replace(message, record_number=self._stored.record_number)
         self._links.send(name, self._journal.term, message)
 
-    # --- a step
+    # --- Steps
     async def _tick(self) -> NoReturn:
         while True:
             await self._tasks.sleep(_TICK_S)
@@ -626,7 +630,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         self._speak_to_leader(member)
         command = self._next_batch(member)
         messages = member.begin(command)
-        self._lease.adjust(member)  # before others hear of what this node has now
+        self._lease.adjust(member)  # This must precede any acknowledgement.
         for name, message in messages:
             self.send(name, message)
         await self._stored.write()
@@ -685,10 +689,10 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
             self._refuse(late, CommitUnknownError(reason))
 
     def _next_batch(self, member: Member) -> bytes | None:
-        """Return the leader's next entry, if there is one.
+        """Returns the leader's next entry, or None.
 
-        A batch, which may be empty, follows each election and each change of the voters. It gives
-        the term a fingerprint, and makes every voter store that the change is committed.
+        A batch, which may be empty, follows each election and each membership change. That batch
+        gives the term a fingerprint, and makes every voter persist that the change is committed.
         """
         if not member.is_leader:
             return None
@@ -708,7 +712,9 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
     async def _take_committed(
         self, entries: list[LogEntry], *, are_in_journal: bool = True
     ) -> None:
-        """Puts commands down and applies them. What the journal hasn't has to be durable first."""
+        """Appends commands to the WAL and applies them. Commands not in the journal are synced
+        first.
+        """
         if not entries:
             return
         await once_there_is_room(self._tasks, lambda: self._commands.log.take_over(entries))
@@ -723,7 +729,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
             await pause
 
     def _speak_to_leader(self, member: Member) -> None:
-        """Sends proposals, and asks the leader for waiting readers."""
+        """Sends proposals and read index requests to the leader."""
         leader = self._leader
         if leader is None or (leader != self._name and leader not in self._reachable):
             return
@@ -746,9 +752,10 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
             )
 
     def _ask_for_reads(self) -> None:
-        """Asks the leader for waiting readers, where that is another node. A leader itself
-        does so in its next step: what it sends is a sign of life, which a node whose disk hangs
-        must not give.
+        """Requests a read index for the waiting readers if another node is the leader.
+
+        A leader defers the request to its next step. The leader's messages act as heartbeats, which
+        a node with a hung disk must not send.
         """
         leader = self._leader
         if leader == self._name:
@@ -762,7 +769,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
     def _tell_position(
         self, member: Member, name: str, number: int, index: int | None, *, wants_lease: bool
     ) -> None:
-        """Answers another node's question."""
+        """Responds to another node's read index request."""
         if not self._divergence.may_read(name):
             index = None
         may_have_lease = bool(index) and wants_lease and self._all_keep_leases()
@@ -772,21 +779,21 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
     def _hear_position(
         self, member: Member, number: int, index: int | None, *, has_lease: bool
     ) -> None:
-        """Wakes the readers that this node has asked for."""
+        """Handles the response to this node's read index request."""
         if has_lease and number == self._barriers.number:
             self._lease.begin(member)
         self._barriers.answered(number, index or 0)
 
     def _all_keep_leases(self) -> bool:
-        """Whether each other voter runs a release that knows of read leases."""
+        """Returns whether all other voters run a release that supports read leases."""
         greetings = [self._greetings.get(name) for name in self.members - {self._node}]
         return all(greeting is not None and greeting.keeps_leases for greeting in greetings)
 
-    # --- what voters have to remember
+    # --- Leadership and rollback detection
     def _review_leadership(self, member: Member) -> None:
         """Transfers leadership if this node's clock is wrong, or if this node is marked out.
 
-        A running node is out when all of its devices have failed. Re-encoding runs on the leader,
+        A running node is out when all of its devices have failed. Re-encoding runs on the leader
         and needs a device there.
         """
         now_s = self._clock.monotonic_s()
@@ -808,17 +815,18 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
             member.transfer(healthy or (right if self._time.is_wrong else set()))
 
     def _pass_on_memory(self) -> None:
-        """Has all hear how far the journals of voters go. A node that comes back may meet one first
-        that has heard nothing of it for long.
+        """Broadcasts the voters' record numbers.
+
+        A returning node may first contact a peer that has not heard from that node for a long time.
         """
         now_s = self._clock.monotonic_s()
         if self._is_memory_news and now_s - self._greeted_s > _PASS_ON_S:
             self._is_memory_news, self._greeted_s = False, now_s
             self._links.greet()
 
-    # --- becoming a group, and staying one
+    # --- Bootstrap
     async def _found_in_time(self) -> None:
-        """Has a node without a group wait for one, or make one once all can be reached."""
+        """Joins an existing cluster, or bootstraps a cluster once all nodes are reachable."""
         now_s = self._clock.monotonic_s()
         if now_s - self._greeted_s > _GREET_AGAIN_S:
             self._greeted_s = now_s
@@ -842,9 +850,9 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         self._links.greet()
         _logger.info("this node belongs to a cluster of %s", ", ".join(sorted(self._nodes)))
 
-    # --- nodes without a vote
+    # --- Learners
     def _tell_learners(self, member: Member) -> None:
-        """Says what is committed, when that has changed, and now and then."""
+        """Sends the commit position to the learners, after each change and periodically."""
         names = sorted(self._reachable - member.members)
         anchor, now_s = self._journal.anchor_at(member.applied), self._clock.monotonic_s()
         hlc = self._commands.last_hlc
@@ -852,12 +860,12 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
             self.send(name, news)
 
     def _hear_without_vote(self, member: Member, name: str, term: int, leads: Leads) -> None:
-        """The leader says what is committed, to a node that isn't to vote."""
+        """Handles the commit position that the leader sends to a learner."""
         anchor = leads.anchor
         if self._name in anchor.members:
-            return  # it is about to
+            return  # This node is about to become a voter.
         member.heard_leader(name, term)
-        if self._journal.is_founded and anchor.index <= member.applied:  # it did vote
+        if self._journal.is_founded and anchor.index <= member.applied:  # A former voter.
             if self._journal.term_at(anchor.index) not in (None, anchor.term):
                 self._catching_up.complain(
                     "its journal is that of another cluster, or of this one before it was "
@@ -869,7 +877,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         self._learner.hear(name, leads)
 
     async def _take_told(self) -> None:
-        """Applies what the leader has told this node of, without a vote; fetches what it lacks."""
+        """Applies the commands that this learner has received, and fetches any missing commands."""
         told = self._learner.take(self._commands.last, self._commands.last_hlc)
         if told is None:
             return
@@ -883,11 +891,12 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
             self.send(told.leader, Follows(self._commands.last))
 
     async def _follow(self, name: str, anchor: Anchor) -> None:
-        """Goes on without a vote from an entry up to which this node has all commands.
+        """Continues as a learner from an entry up to which this node has all commands.
 
-        A node that did vote keeps its journal until then: what it has confirmed may be nowhere
-        else. An entry that no leader has committed may stay behind; the first one of the next
-        leader is enough, for it has all that is committed (§5.4).
+        A former voter keeps its journal until then, because the acknowledged entries may exist
+        nowhere else. The journal may end with an entry that was never committed. Reaching the next
+        leader's first entry is then sufficient, because that leader has all committed entries
+        (§5.4).
         """
         self._learner.follow(anchor)
         journal = self._journal
@@ -899,18 +908,20 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
             self._member.heard_leader(name, journal.term)
         self.send(name, Follows(self._commands.last))
 
-    # --- catching up
+    # --- Catch-up
     def _fetch(self, name: str) -> None:
-        """Asks another node for commands that this one lacks."""
+        """Requests the missing commands from another node."""
         if name in self._reachable:
             self._catching_up.ask(name)
 
     def _ask_anybody(self, member: Member) -> None:
-        """Asks those that have more commands, one after the other, for what this node lacks: the
-        one that leads may have come to the cluster since, and this node learns of it by them.
+        """Requests the missing commands from the peers that are ahead, in rotation.
 
-        A node with a pending change of the voters also asks voters that are level with it. They
-        may know that the change is committed, and the election may need the new voter.
+        The current leader may have joined while this node was down, and only those commands tell
+        this node about the leader.
+
+        A node with a pending membership change also asks voters that are at the same position.
+        Those voters may know that the change is committed, and the election may need the new voter.
         """
         now_s, (asked_s, count) = self._clock.monotonic_s(), self._asked
         if now_s - asked_s < _ASK_ANYBODY_S:
@@ -929,7 +940,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
             self._fetch(ahead[count % len(ahead)])
 
     async def _go_on_from(self, member: Member, reached: Reached) -> None:
-        """Votes, or follows, from a place on up to which nothing lacks any more."""
+        """Continues as a voter or a learner from the position that catch-up has reached."""
         anchor, name = reached
         if self._name in anchor.members:
             self._learner.anchor = None

@@ -1,13 +1,11 @@
-"""Seeding: a node begins with another node's checkpoint, where no log reaches back to its last
-command.
+"""Installs another node's checkpoint when no WAL reaches back to this node's last command.
 
-::
+1. The running node fetches the checkpoint in pieces, verifies it, renames it to the seed file, and
+  exits.
+2. The next start finds the seed file, replaces all index rows with its rows, starts a new WAL after
+  its position, and removes the seed file.
 
-    running:  fetch piece by piece ─> verify ─> a file with the name of a seed ─> the process ends
-    starting: a seed is there ─> its rows replace all that the index shows ─> the log begins behind
-              them ─> the seed goes
-
-Killed anywhere in between, a start does it again.
+If the process is killed at any point, the next start repeats the work.
 """
 
 from __future__ import annotations
@@ -41,12 +39,12 @@ _UNFINISHED: Final = "checkpoint.new"
 
 
 class SeededError(BeginsAgainError):
-    """This node has fetched a checkpoint, and begins again with it."""
+    """This node has fetched a checkpoint and must restart to install it."""
 
 
 @dataclass(frozen=True, slots=True)
 class SeedPlaces:
-    """Where everything is."""
+    """The directories for the fetched checkpoint, the local checkpoints and the WAL."""
 
     seed: str
     checkpoints: str
@@ -54,13 +52,13 @@ class SeedPlaces:
 
 
 def newest_checkpoint(disk: Disk, directory: str) -> int:
-    """The position of the newest one; 0 if there is none. Blocks."""
+    """Returns the position of the newest checkpoint, or 0 if there is none. Blocks."""
     checkpoints = list_checkpoints(disk, directory)
     return checkpoints[-1].position if checkpoints else 0
 
 
 def read_checkpoint_piece(disk: Disk, directory: str, question: FetchCheckpoint) -> CheckpointPiece:
-    """A piece of a checkpoint, for another node. Blocks."""
+    """Reads a piece of a checkpoint for another node. Blocks."""
     for checkpoint in list_checkpoints(disk, directory):
         if checkpoint.position == question.position:
             with suppress(FileNotFoundError), closing(disk.open(checkpoint.path)) as file:
@@ -80,18 +78,18 @@ class IncomingSeed:
         self._file: File | None = None
 
     def close(self) -> None:
-        """Gives up, where it isn't complete."""
+        """Closes the file of an incomplete transfer."""
         if self._file is not None:
             self._file.close()
             self._file = None
 
     def take(self, piece: CheckpointPiece) -> bool:
-        """Keeps a piece; whether that was the last one. Blocks.
+        """Stores a piece, and returns whether the checkpoint is complete. Blocks.
 
         Raises:
-            CorruptionError: what came isn't a checkpoint; nothing of it is left.
-            StorageFullError: there is no room for it; the same piece can be taken again.
-            DeviceError: it can't be written.
+            CorruptionError: The received checkpoint is invalid and has been removed.
+            StorageFullError: The disk is full. The same piece may be retried.
+            DeviceError: The piece cannot be written.
         """
         path = posixpath.join(self._places.seed, _UNFINISHED)
         if self._file is None:
@@ -116,14 +114,15 @@ class IncomingSeed:
 
 
 def begin_with_seed(disk: Disk, places: SeedPlaces, index: Index, random: Random) -> int:
-    """Puts the rows of a seed in the place of all there are, where there is one. Blocks; nothing
-    else is open yet.
+    """Replaces all index rows with a fetched checkpoint, if there is one.
+
+    Blocks, and must be called before anything else is opened.
 
     Returns:
-        The position that the index shows then; 0 where there was no seed.
+        The new position of the index, or 0 if there was no fetched checkpoint.
 
     Raises:
-        CorruptionError: the seed isn't what was written.
+        CorruptionError: The checkpoint is corrupt.
     """
     path = posixpath.join(places.seed, _NAME)
     try:

@@ -1,4 +1,4 @@
-"""How a leader brings about the voters that there should be (`rucket.cluster.log.voters`)."""
+"""Lets the leader carry out the membership changes that `rucket.cluster.log.voters` chooses."""
 
 from __future__ import annotations
 
@@ -20,29 +20,29 @@ if TYPE_CHECKING:
 
 _ADJUST_S: Final = 0.1
 _READY_COMMANDS_MAX: Final = 1000
-"""A node that lacks fewer commands than that has caught up, as far as one can while others
-write.
+"""A node within this many commands of the leader counts as caught up, since writes keep
+arriving.
 """
 
 _logger = logging.getLogger(__name__)
 
 
 class Electorate:
-    """The voters, as a node sees them that may lead."""
+    """Reconciles the set of voters while this node is the leader."""
 
     def __init__(self, commands: CommittedCommands, clock: Clock, timing: Timing) -> None:
         self._commands, self._clock, self._timing = commands, clock, timing
         self._begun_s = clock.monotonic_s()
-        self._lost_s: dict[str, float] = {}  # since when a node that was reachable isn't
+        self._lost_s: dict[str, float] = {}  # When each node became unreachable.
         self._adjusted_s = 0.0
-        self._unreported: dict[str, str] = {}  # changes that this node has proposed, by name
+        self._unreported: dict[str, str] = {}  # The changes that this node has proposed, by name.
 
     def found(self, name: str) -> None:
-        """A node can be reached."""
+        """Records that a node has become reachable."""
         self._lost_s.pop(name, None)
 
     def lost(self, name: str) -> None:
-        """It can't any more."""
+        """Records that a node has become unreachable."""
         self._lost_s[name] = self._clock.monotonic_s()
 
     def adjust(
@@ -53,12 +53,12 @@ class Electorate:
         greetings: Mapping[str, Greeting],
         nodes: Mapping[str, ClusterNode],
     ) -> None:
-        """Has those vote that should, one change after the other.
+        """Proposes the next membership change, if any. Changes are made one at a time.
 
         Args:
-            reachable: the other nodes that can be reached.
-            learners: the last command of each node without a vote.
-            greetings: the newest of each node.
+            reachable: The other nodes that are reachable.
+            learners: The last command of each learner.
+            greetings: The latest handshake of each node.
         """
         now_s, voters = self._clock.monotonic_s(), member.members
         if now_s - self._adjusted_s < _ADJUST_S:
@@ -111,7 +111,7 @@ class Electorate:
         return 0 <= self._commands.last - sequence_number <= _READY_COMMANDS_MAX
 
     def _voters_in_reach(self, member: Member) -> Iterator[str]:
-        """The nodes that answer, and have what a leader needs their confirmation for."""
+        """Yields the voters that are responding and have caught up with the leader."""
         journal = member.journal
         for name, index in member.confirmed_indexes().items():
             if index >= journal.first_index and self._has_caught_up(

@@ -1,16 +1,16 @@
-"""Voters: 3 of 3 or 4 nodes, 5 of 5 or more. Pure.
+"""Chooses the voters: three in a cluster of three or four nodes, and five in a larger one. No I/O.
 
-A learner follows all the same, and takes the place of a voter that leaves, is lost or comes back
-without what it had promised. The leader makes one change after the other (Ongaro's thesis, 2014,
-§4.1), and takes no node in that would first have to catch up (§4.2.1). No voter is removed if
-the leader would then have no reachable majority.
+The remaining nodes are learners. A learner replaces a voter that leaves, is lost, or returns
+without its Raft log. The leader makes one change at a time (Ongaro's thesis, 2014, §4.1), and
+promotes only nodes that have caught up (§4.2.1). No voter is removed if the leader would then have
+no reachable majority.
 
 The order of a replacement depends on the old voter. A working voter is removed after its
-replacement is added, because its vote still helps. A lost voter is removed first. Otherwise it
-would raise the quorum from two to three, and one more failure would stop the cluster.
+replacement is added, because its vote still helps. A lost voter is removed first. Otherwise the
+lost voter would raise the quorum from two to three, and one more failure would stop the cluster.
 
-Voters are spread over failure domains as evenly as can be: where there are three zones, one that is
-lost takes no majority with it.
+Voters are spread as evenly as possible over the failure domains. With three zones, a majority
+survives the loss of any zone.
 """
 
 from __future__ import annotations
@@ -38,15 +38,16 @@ HAND_OVER: Final = "hand over"
 
 @dataclass(frozen=True, slots=True)
 class VotersSeen:
-    """The voters and nodes that a leader knows. Names have the incarnation, but for those of
-    `nodes`.
+    """The leader's view of the voters and nodes.
+
+    All names are consensus names, except for the keys of `names` and `nodes`.
 
     Attributes:
-        voters: all, itself included.
-        ready: the learners that can be reached, and have what is committed.
-        in_reach: voters that answer and have what is committed, itself included.
-        silent: voters that haven't been reached for long.
-        names: under which nodes take part now, by node: one that has lost its journal comes back
+        voters: All voters, including the leader.
+        ready: The learners that are reachable and have caught up.
+        in_reach: The voters that are responding and have caught up, including the leader.
+        silent: The voters that have been unreachable for a long time.
+        names: The current consensus name of each node. A node that has lost its Raft log returns
             under a new name.
     """
 
@@ -60,12 +61,12 @@ class VotersSeen:
 
 
 def wanted_count(node_count: int) -> int:
-    """How many of so many nodes vote."""
+    """Returns the number of voters for a cluster of the given size."""
     return next((count for count in VOTER_COUNTS if count <= node_count), min(VOTER_COUNTS))
 
 
 def _crowding(names: Iterable[str], nodes: Mapping[str, ClusterNode]) -> list[int]:
-    """How unevenly some voters are spread, by level, the largest failure domains first."""
+    """Measures how unevenly voters are spread at each level, starting with the largest domains."""
     paths = [
         failure_domains(nodes[node_of(name)], Rule.REGION_AWARE)
         for name in names
@@ -76,14 +77,14 @@ def _crowding(names: Iterable[str], nodes: Mapping[str, ClusterNode]) -> list[in
 
 
 def next_change(seen: VotersSeen) -> tuple[str, str] | None:
-    """The next change, and its node; None if all is as it should be, or has to wait."""
+    """Returns the next change and the affected node, or None if no change is possible or needed."""
     eligible = {
         name
         for name, node in seen.nodes.items()
         if node.state is NodeState.MEMBER and node.may_vote
     }
     ready = sorted(name for name in seen.ready if node_of(name) in eligible)
-    # A node that was added and has never been started says nothing of how many there are.
+    # A node that was added but never started does not count toward the cluster size.
     present = {node_of(name) for name in (*seen.voters, *ready)}
     count = wanted_count(len(eligible & present))
 
@@ -104,9 +105,9 @@ def next_change(seen: VotersSeen) -> tuple[str, str] | None:
             return _exchange(seen, others, ready)
         return _promote(seen, unfit, ready)
     if not is_own_fit and not unfit:
-        return HAND_OVER, seen.own  # no voter removes itself
-    # Of those that are fit, one that is away goes first, then one with others beside it, then the
-    # last by name.
+        return HAND_OVER, seen.own  # A leader never removes itself.
+    # Among the fit voters, remove an unreachable voter first, then a voter in a crowded failure
+    # domain, then the last voter by name.
     fit = sorted(
         (name for name in others if name not in unfit),
         key=lambda name: (
@@ -159,7 +160,7 @@ def _lost_voters(seen: VotersSeen, unfit: Sequence[str]) -> list[str]:
 def _exchange(
     seen: VotersSeen, others: Sequence[str], ready: Sequence[str]
 ) -> tuple[str, str] | None:
-    """Adds a node in whose place another one has too many beside it; that one is removed next."""
+    """Adds a learner if swapping it for a voter improves the spread. That voter is removed next."""
     voters = set(seen.voters)
     exchanges = [
         (_crowding({*voters - {name}, successor}, seen.nodes), successor)
@@ -192,12 +193,12 @@ def majority_lost(
     *,
     is_founded: bool,
 ) -> MajorityLostError:
-    """The error of a cluster without a leader, with the reason.
+    """Returns the error that explains why the cluster has no leader.
 
     Args:
-        own: this node's name in consensus.
-        voters: those of all that vote; empty where that isn't known.
-        trouble: what is known to keep this node from going on.
+        own: This node's consensus name.
+        voters: The consensus names of all voters, or an empty set if they are unknown.
+        trouble: A known problem that keeps this node from making progress.
     """
     here = {*reachable, own}
     if not voters:

@@ -61,8 +61,12 @@ finish: .venv/installed ## Finish an upgrade, region after region: from then on 
 rollback: .venv/installed ## Bring hosts and pods back to the release before the last upgrade, until it is finished
 	@$(RUCKETCTL) rollback --stack $(STACK)
 
+.PHONY: preview
+preview: .venv/installed ## Show what `make up` would change, or why it would be refused
+	@$(RUCKETCTL) preview --stack $(STACK)
+
 .PHONY: reboot
-reboot: .venv/installed ## Reboot the hosts, as a new kernel needs it, each while all others of its region are ready
+reboot: .venv/installed ## Reboot the hosts, as a new kernel needs it, each once its cluster can do without it
 	@$(RUCKETCTL) reboot --stack $(STACK)
 
 .PHONY: down

@@ -11,6 +11,7 @@ PlatformError                 what went wrong and what to do, in one readable te
 ├── SubstrateError            a node can't be run
 │   ├── PortInUse             names the port and who holds it
 │   ├── HostUnreachable       a host doesn't answer by SSH, or lets nobody in
+│   │   ├── HostOff           it is switched off or cut off from the network
 │   │   └── HostKeyUnknown    its key is not the one that is known, or none is
 │   └── NodeStartFailed       carries the exit code and the node's last log lines
 ├── EngineUnavailable         no container engine answers
@@ -95,6 +96,10 @@ class PortInUse(SubstrateError):
 
 class HostUnreachable(SubstrateError):
     """A host doesn't answer by SSH, or lets nobody in; the text says what to do."""
+
+
+class HostOff(HostUnreachable):
+    """No SSH connection to a host can be established, as opposed to a login that it rejects."""
 
 
 class HostKeyUnknown(HostUnreachable):

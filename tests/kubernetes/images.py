@@ -14,7 +14,7 @@ from typing import Final
 
 from rucket.state.cluster_version import NEWEST
 from rucket_platform.image.context import ContextPlan, lay_out
-from rucket_platform.substrates.turns import locked
+from rucket_platform.substrates.neighbours import locked
 from tests.deploy.project import REPOSITORY
 from tests.hosts.machines import python_of_system
 from tests.hosts.python_image import architecture, save_image, write_layer, write_python_layer

@@ -116,7 +116,7 @@ def test_an_unchanged_node_needs_nothing() -> None:
         ("data_dir", "/elsewhere", Effect.REPLACE),
         ("region", "us", Effect.REPLACE),
         ("node", "eu-2", Effect.REPLACE),
-        ("s3_region", "us-east-1", Effect.REPLACE),
+        ("s3_region", "us-east-1", Effect.UPDATE),
         ("directory", "/other/eu/eu-1", Effect.REPLACE),
     ],
 )
@@ -442,9 +442,17 @@ def test_the_schema_names_every_resource_and_its_secrets() -> None:
     answer = asyncio.run(RucketProvider(FakeSubstrate()).get_schema(GetSchemaRequest(0)))
     resources = json.loads(answer.schema or "{}")["resources"]
 
-    here = ("Certificates", "Credentials", "Endpoint", "Monitoring", "Node", "Replication")
+    here: tuple[str, ...] = (
+        "Certificates",
+        "Credentials",
+        "Endpoint",
+        "Monitoring",
+        "Node",
+        "Replication",
+    )
+    here += ("ChangeCheck", "RemovalGuard")
     on_hosts = ("HostCheck", "HostNode", "HostSecrets")
-    names = sorted(("AccessKey", "Bucket", "HelmRelease", "User", *here, *on_hosts))
+    names = sorted(("AccessKey", "Bucket", "HelmRelease", "IamUser", "User", *here, *on_hosts))
     assert sorted(resources) == [f"rucket:platform:{name}" for name in names]
     assert resources[NODE_TYPE]["properties"]["secret_access_key"]["secret"] is True
 

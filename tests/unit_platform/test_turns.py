@@ -15,7 +15,7 @@ import pytest
 
 from rucket_platform.errors import NodeStartFailed, PlatformError
 from rucket_platform.settings_file.server_config import ServerSettings
-from rucket_platform.substrates import local_process, turns
+from rucket_platform.substrates import local_process, neighbours, turns
 from rucket_platform.substrates.local_process import LocalProcesses
 from rucket_platform.substrates.substrate import NodePlan, NodeStatus, Observation
 from tests.server_process import free_port_pair, free_ports
@@ -142,7 +142,7 @@ def test_a_region_that_is_down_as_a_whole_restarts_as_a_whole(
         psutil.Process(seen.pid).suspend()
     monkeypatch.setattr(turns, "_ELECTION_PATIENCE_S", 0.1)
     monkeypatch.setattr(local_process, "_OBSERVE_PATIENCE_S", 0.1)
-    for module in (turns, local_process):
+    for module in (neighbours, local_process):
         monkeypatch.setattr(module, "_PROBE_TIMEOUT_S", 0.2)
 
     after = members.ensure(colour="red")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass, field
+from enum import StrEnum
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, urlencode
 
@@ -23,6 +24,8 @@ if TYPE_CHECKING:
 
 _TIMEOUT_S = 30.0
 _FAILURE_DETECTION_S = 15.0
+# A safety check examines every blob, so its duration grows with the number of objects.
+_SURVEY_TIMEOUT_S = 1800.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +50,39 @@ class MemberRecord:
     name: str
     role: str
     behind_entries: int
+
+
+class SafetyCheck(StrEnum):
+    """A check of whether a cluster can do without some nodes. The value is its route."""
+
+    STOP = "ok-to-stop"
+    DESTROY = "safe-to-destroy"
+
+
+@dataclass(frozen=True, slots=True)
+class NodeBacklog:
+    """The repair backlog of a reachable node.
+
+    Attributes:
+        is_counting: Whether the node is still counting, so that `missing_blobs` is a lower bound.
+    """
+
+    missing_blobs: int
+    is_counting: bool
+
+
+@dataclass(frozen=True, slots=True)
+class DeviceRecord:
+    """A blob device of one node.
+
+    Attributes:
+        state: `ok`, `failed`, `lost`, `draining` or `drained`.
+    """
+
+    number: int
+    path: str
+    state: str
+    used_bytes: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -247,6 +283,45 @@ class AdminClient:
         body = self._request("GET", f"/_cluster/ok-to-stop?{query}", base="")
         return () if body["is_safe"] else tuple(body["reasons"]) or ("No reason was given.",)
 
+    def run_check(self, check: SafetyCheck, names: Sequence[str]) -> tuple[str, ...] | None:
+        """Return the reasons why the action is unsafe, or None if the server lacks the check."""
+        path = f"/_cluster/{check}?{urlencode({'nodes': ','.join(names)})}"
+        try:
+            body = self._request("GET", path, base="", timeout_s=_SURVEY_TIMEOUT_S)
+        except AdminApiError as error:
+            if error.status == httpx.codes.NOT_FOUND:
+                return None
+            raise
+        if "is_safe" not in body:
+            return None
+        return () if body["is_safe"] else tuple(body["reasons"]) or ("No reason was given.",)
+
+    def backlogs(self) -> dict[str, NodeBacklog]:
+        """Return the repair backlog of each reachable node, by its name."""
+        found = {}
+        for node in self._request("GET", "/_cluster/nodes", base="").get("nodes", ()):
+            if node["role"] != "unreachable":
+                missing_blobs, _, _, unseen_records = node["work"] or (0, 0, 0, 1)
+                # Older servers do not report `is_counting`.
+                is_counting = node.get("is_counting", unseen_records > 0)
+                found[str(node["name"])] = NodeBacklog(int(missing_blobs), bool(is_counting))
+        return found
+
+    def has_buckets(self) -> bool:
+        """Whether any user has a bucket in the region."""
+        return bool(self._request("GET", "/buckets")["buckets"])
+
+    def devices(self) -> tuple[DeviceRecord, ...]:
+        """List the blob devices of the node that responds."""
+        return tuple(
+            DeviceRecord(int(one["number"]), one["path"], one["state"], int(one["used_bytes"]))
+            for one in self._request("GET", "/devices")["devices"]
+        )
+
+    def forget_device(self, number: int) -> None:
+        """Make the node that responds forget a lost device."""
+        self._request("DELETE", f"/devices/{number}")
+
     def locate(self, bucket: str, key: str) -> tuple[BlobLocation, ...]:
         """The blobs of an object. An object that is stored with its metadata has none."""
         query = urlencode({"bucket": bucket, "key": key}, quote_via=quote)
@@ -349,6 +424,7 @@ class AdminClient:
         body: Mapping[str, object] | None = None,
         *,
         base: str = "/_admin/v1",
+        timeout_s: float = _TIMEOUT_S,
     ) -> dict[str, Any]:
         url = f"{self._connection.endpoint}{base}{path}"
         content = b"" if body is None else json.dumps(body).encode()
@@ -360,7 +436,7 @@ class AdminClient:
         S3SigV4Auth(credentials, "s3", self._connection.s3_region).add_auth(request)
         try:
             with httpx.Client(
-                timeout=_TIMEOUT_S,
+                timeout=httpx.Timeout(_TIMEOUT_S, read=timeout_s),
                 trust_env=False,
                 verify=trust(self._connection.authority),
                 transport=self._transport,

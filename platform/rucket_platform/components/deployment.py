@@ -23,15 +23,20 @@ from rucket_platform.components.host_region import (
 from rucket_platform.components.kubernetes_region import KubernetesRegion, KubernetesRegionArgs
 from rucket_platform.components.places_of_pods import places_of_pods
 from rucket_platform.components.region import Region, RegionArgs, SharedArgs
+from rucket_platform.components.region_layouts import region_layouts
 from rucket_platform.errors import TopologyError
 from rucket_platform.hosts.release import release_name
 from rucket_platform.provider.resources import (
     Certificates,
     CertificatesArgs,
+    ChangeCheck,
+    ChangeCheckArgs,
     Endpoint,
     EndpointArgs,
     Monitoring,
     MonitoringArgs,
+    RemovalGuard,
+    RemovalGuardArgs,
     Replication,
     ReplicationArgs,
 )
@@ -90,6 +95,11 @@ class Deployment(pulumi.ComponentResource):
         self._name = name
         self._args = args
         topology = args.topology
+        layouts = region_layouts(name, topology, args.directory, args.addresses)
+        self._check = ChangeCheck(
+            f"{name}-changes", ChangeCheckArgs(layouts), pulumi.ResourceOptions(parent=self)
+        )
+        self._guarded: list[pulumi.Resource] = []
         self._certificates = (
             None if topology.tls is None else self._create_certificates(topology.tls)
         )
@@ -100,6 +110,11 @@ class Deployment(pulumi.ComponentResource):
             None
             if topology.monitoring is None or not any(region.nodes for region in topology.regions)
             else self._create_monitoring(topology.monitoring)
+        )
+        RemovalGuard(
+            f"{name}-removal",
+            RemovalGuardArgs([region.name for region in topology.regions]),
+            pulumi.ResourceOptions(parent=self, depends_on=[*self._guarded, *endpoints]),
         )
         endpoint = {} if self.endpoint is None else {"endpoint": self.endpoint}
         self.register_outputs({"regions": self.regions, **endpoint})
@@ -126,6 +141,7 @@ class Deployment(pulumi.ComponentResource):
                     **{**args, "certificates": None}, topology=topology, hosts=hosts
                 )
                 made[region.name] = KubernetesRegion(region.name, in_pods, self._child())
+        self._guarded += [one for region in made.values() for one in region.guarded]
         return {name: region.outputs for name, region in made.items()}
 
     def _create_from_here(self) -> dict[str, dict[str, pulumi.Input[Any]]]:
@@ -140,6 +156,7 @@ class Deployment(pulumi.ComponentResource):
             else:
                 in_pods = KubernetesRegionArgs(**args, topology=topology)
                 made[region.name] = KubernetesRegion(region.name, in_pods, self._child())
+        self._guarded += [one for region in made.values() for one in region.guarded]
         return {name: region.outputs for name, region in made.items()}
 
     def _region_args(self, region: topology.Region, shared: SharedArgs | None) -> dict[str, Any]:
@@ -242,7 +259,7 @@ class Deployment(pulumi.ComponentResource):
                 release=self._args.release,
             )
             # One after another, so that clients find one that isn't restarting.
-            after = pulumi.ResourceOptions(parent=self, depends_on=endpoints[-1:])
+            after = pulumi.ResourceOptions(parent=self, depends_on=[self._check, *endpoints[-1:]])
             endpoints.append(Endpoint(f"{self._name}-endpoint-{name}", on_host, after))
         return endpoints
 
@@ -277,10 +294,11 @@ class Deployment(pulumi.ComponentResource):
             ),
             self._child(),
         )
+        self._guarded.append(made)
         return {"prometheus": made.prometheus, "grafana": made.grafana, "tunnel": made.tunnel}
 
     def _child(self) -> pulumi.ResourceOptions:
-        return pulumi.ResourceOptions(parent=self)
+        return pulumi.ResourceOptions(parent=self, depends_on=[self._check])
 
 
 def _require_hosts(topology: Topology, addresses: Mapping[str, HostAddress]) -> None:

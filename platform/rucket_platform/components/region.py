@@ -89,6 +89,8 @@ class Region(pulumi.ComponentResource):
     Attributes:
         outputs: `endpoints`, `access_key_id`, `secret_access_key`, `metrics`, `users` where some
             are declared, and `authority` where one has to be told of.
+        guarded: The resources that the deployment's `RemovalGuard` depends on. Nodes refuse their
+            own removal and are left out, so that `pulumi state delete` still accepts them.
     """
 
     outputs: dict[str, pulumi.Input[Any]]
@@ -100,6 +102,7 @@ class Region(pulumi.ComponentResource):
         self._name = name
         self._args = args
         self._credentials = self._create_credentials()
+        self.guarded: list[pulumi.Resource] = [self._credentials]
         self._nodes = self._create_nodes()
         users = self._create_contents()
         self.outputs = {
@@ -239,19 +242,21 @@ class Region(pulumi.ComponentResource):
         canonical_ids = {name: user["canonical_id"] for name, user in users.items()}
         for bucket in region.buckets:
             settings = _with_users(bucket.settings, canonical_ids)
-            Bucket(
+            made = Bucket(
                 f"{self._name}-{bucket.name}",
                 bucket.name,
                 force_destroy=bucket.force_destroy,
                 opts=_staying(opts) if self._is_declared_elsewhere(bucket) else opts,
                 settings=settings,
             )
+            self.guarded.append(made)
         return users
 
     def _create_user(self, user: topology.User, opts: pulumi.ResourceOptions) -> dict[str, Any]:
         name = f"{self._name}-{user.name}"
         if user.policy is not None:
             iam = IamUser(name, IamUserArgs(user.name, user.policy, user.access_keys), opts)
+            self.guarded.append(iam)
             return {
                 "canonical_id": iam.user_id,
                 "access_keys": pulumi.Output.secret(iam.access_keys),
@@ -271,6 +276,7 @@ class Region(pulumi.ComponentResource):
             )
             for number in range(1, user.access_keys + 1)
         ]
+        self.guarded += [made, *keys]
         return {
             "canonical_id": made.canonical_id,
             "access_keys": [

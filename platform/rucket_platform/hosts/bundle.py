@@ -6,6 +6,7 @@ from functools import cache
 from importlib import resources
 
 _AGENT = "rucket_platform.hosts.agent"
+_SHARED = ("rucket_platform.substrates.data_directories",)
 _LOADER = """
 import importlib, importlib.machinery, sys
 
@@ -30,12 +31,13 @@ importlib.import_module(ENTRY).main()
 @cache
 def program(entry: str) -> bytes:
     """Return a program that contains the agent and the module `entry`, and calls its `main`."""
-    package, _, name = entry.rpartition(".")
     files = {
         f"{_AGENT}.{file.name.removesuffix('.py')}": file
         for file in resources.files(_AGENT).iterdir()
         if file.name.endswith(".py") and file.name != "__init__.py"
     }
-    files[entry] = resources.files(package) / f"{name}.py"
+    for module in (entry, *_SHARED):
+        package, _, name = module.rpartition(".")
+        files[module] = resources.files(package) / f"{name}.py"
     sources = {module: file.read_text(encoding="utf-8") for module, file in files.items()}
     return f"SOURCES = {sources!r}\nENTRY = {entry!r}\n{_LOADER}".encode()

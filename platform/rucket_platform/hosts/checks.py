@@ -12,13 +12,13 @@ from dataclasses import dataclass
 from statistics import median
 from typing import TYPE_CHECKING, TypeVar
 
-from rucket_platform.errors import HostKeyUnknown, HostUnreachable, SubstrateError
+from rucket_platform.errors import HostKeyUnknown, HostOff, HostUnreachable, SubstrateError
 from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.agent.ownership import describe_owner
 from rucket_platform.hosts.connection import call, listening
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Sequence
+    from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 
     from rucket_platform.topology import Host
 
@@ -83,13 +83,22 @@ def wait_for_boot(needs: Sequence[HostNeeds], timeout_s: float) -> None:
     on_all(wait, needs)
 
 
-def look(needs: Sequence[HostNeeds]) -> tuple[list[HostFacts], list[str]]:
-    """Ask all hosts at once; return what they are, and why others don't answer."""
-    found = on_all(_facts, needs)
-    return (
-        [one for one in found if isinstance(one, HostFacts)],
-        [str(one) for one in found if isinstance(one, SubstrateError)],
-    )
+def look(
+    needs: Sequence[HostNeeds], may_be_off: Collection[Host] = ()
+) -> tuple[list[HostFacts], list[str]]:
+    """Ask all hosts at once. Return their facts, and the errors of the hosts that failed.
+
+    Args:
+        may_be_off: Hosts for which being off is no error, provided that any other host responds.
+    """
+    answers = on_all(_facts, needs)
+    found = [one for one in answers if isinstance(one, HostFacts)]
+    return found, [
+        str(answer)
+        for one, answer in zip(needs, answers, strict=True)
+        if isinstance(answer, SubstrateError)
+        and not (found and isinstance(answer, HostOff) and one.host in may_be_off)
+    ]
 
 
 def find_problems(

@@ -22,7 +22,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, cast
 
-from rucket_platform.errors import HostKeyUnknown, HostUnreachable, SubstrateError
+from rucket_platform.errors import HostKeyUnknown, HostOff, HostUnreachable, SubstrateError
 from rucket_platform.hosts import bundle
 from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.agent.layout import PYTHON_IMAGE
@@ -300,7 +300,8 @@ def _answer(host: Host, code: int, out: bytes, lines: list[str]) -> dict[str, An
     if code == _NO_PYTHON:
         raise SubstrateError(f"{title}: {_lack(host.runtime)}")
     if code == _CONNECTION_FAILED:
-        kind = HostKeyUnknown if _is_about_key(lines) else HostUnreachable
+        kind = HostUnreachable if "Permission denied" in " ".join(lines) else HostOff
+        kind = HostKeyUnknown if _is_about_key(lines) else kind
         raise kind(f"{title}: {_reason(host, lines)}")
     # What a login shell may have said comes first.
     last = out.splitlines()[-1:]

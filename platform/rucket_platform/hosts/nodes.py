@@ -3,28 +3,28 @@
 from __future__ import annotations
 
 import hashlib
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
 
 from rucket_platform.errors import HostUnreachable, SubstrateError, WaitTimeout
 from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.agent.server import health_url
 from rucket_platform.hosts.connection import call
+from rucket_platform.hosts.neighbours import HostNeighbours
 from rucket_platform.hosts.node_needs import directories_of, has_low_ports
 from rucket_platform.hosts.restart_turns import RestartTurns
 from rucket_platform.hosts.unit import render_unit
 from rucket_platform.settings_file.cluster_section import member_addresses
 from rucket_platform.settings_file.server_config import join_address, render
+from rucket_platform.substrates.cluster_checks import has_checks
+from rucket_platform.substrates.disk_changes import change_disks, finish_disk_change
 from rucket_platform.substrates.node_files import digest
 from rucket_platform.substrates.substrate import ConfigStatus, NodeStatus, Observation
-from rucket_platform.substrates.turns import ensure_in_turn
+from rucket_platform.substrates.turns import ensure_in_turn, is_downtime_allowed, turn_to_stop
 from rucket_platform.wait import wait_until
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-    from contextlib import AbstractContextManager
+    from collections.abc import Callable, Mapping, Sequence
 
     from rucket_platform.substrates.certificate_files import Certificate
     from rucket_platform.substrates.substrate import NodePlan
@@ -124,16 +124,28 @@ class HostNodes:
             SubstrateError: Its host can't be reached, others of its region aren't well, or it
                 wasn't ready in time, or isn't well with a new certificate.
         """
-        neighbours = _HostNeighbours(plan, self._turns)
+        neighbours = self.neighbours(plan)
         if plan.node.certificate is not None:
             _certify(plan, plan.node.certificate, neighbours)
-        ensure_in_turn(
-            plan.node,
-            lambda: self.observe(plan).seen,
-            lambda: self._restart(plan, neighbours),
-            neighbours,
-        )
+
+        def run(node: NodePlan) -> None:
+            step = replace(plan, node=node)
+            ensure_in_turn(
+                node,
+                lambda: self.observe(step).seen,
+                lambda: self._restart(step, neighbours),
+                neighbours,
+            )
+
+        disks = _HostDisks(self, plan, run)
+        change_disks(plan.node, disks, neighbours)
+        run(plan.node)
+        finish_disk_change(plan.node, disks, neighbours)
         return self.observe(plan)
+
+    def neighbours(self, plan: HostPlan) -> HostNeighbours:
+        """The nodes of the plan's region."""
+        return HostNeighbours(plan.stack, plan.node.region, plan.hosts, self._turns, plan.node.name)
 
     def observe(self, plan: HostPlan, *, with_size: bool = False) -> HostObservation:
         """Look at the node without touching it; with `with_size`, at all of its files."""
@@ -159,11 +171,12 @@ class HostNodes:
         }
         call(plan.host, messages.REMOVE, request)
 
-    def _restart(self, plan: HostPlan, neighbours: _HostNeighbours) -> None:
+    def _restart(self, plan: HostPlan, neighbours: HostNeighbours) -> None:
         settings = plan.node.settings
         found = _observe(plan)
         if found["pid"] and found["release"] != plan.release:
-            neighbours.require_health()
+            refusal = f"node {plan.node.region}/{plan.node.name} goes on with its release"
+            require_others_on_old_releases(plan, neighbours, refusal)
         request: messages.ApplyRequest = {
             "owner": plan.owner(),
             "release": plan.release,
@@ -183,84 +196,64 @@ class HostNodes:
             raise
 
 
-class _HostNeighbours:
-    """The nodes of a region on their hosts; see `turns.Neighbours`."""
+class _HostDisks:
+    """The `NodeDisks` of a node on a host."""
 
-    def __init__(self, plan: HostPlan, turns: RestartTurns) -> None:
-        self._plan = plan
-        self._turns = turns
-        self._region = (plan.stack, plan.node.region)
+    def __init__(self, nodes: HostNodes, plan: HostPlan, run: Callable[[NodePlan], None]) -> None:
+        self._nodes, self._plan, self._run = nodes, plan, run
 
-    def settings(self, name: str) -> Mapping[str, Any]:
-        return dict(self._ask(name)["settings"])
+    def is_running(self) -> bool:
+        return _observe(self._plan)["pid"] is not None
 
-    def ready(self, names: Sequence[str]) -> list[str]:
-        with ThreadPoolExecutor(max_workers=max(1, len(names))) as pool:
-            answers = list(pool.map(self._ask, names))
-        return [name for name, answer in zip(names, answers, strict=True) if answer["is_ready"]]
+    def stop(self) -> None:
+        self._nodes.remove(self._plan, delete_data=False)
 
-    @contextmanager
-    def region_lock(self) -> Iterator[None]:
-        with self._turns.take(self._region):
-            self._require_going_on()
-            yield
+    def run(self, plan: NodePlan) -> None:
+        self._run(plan)
 
-    def deployment_lock(self) -> AbstractContextManager[None]:
-        return self.region_lock()
+    def contents(self, paths: Sequence[str]) -> dict[str, str]:
+        return call(self._plan.host, messages.INSPECT_DISKS, self._request(paths))["contents"]
 
-    def stop_turns(self) -> None:
-        """No other node of the stack gets a turn from this process any more."""
-        self._turns.stopped[self._plan.stack] = self._title()
+    def retire(self, paths: Sequence[str]) -> None:
+        call(self._plan.host, messages.RETIRE_DISKS, self._request(paths))
 
-    def require_health(self) -> None:
-        """Return once all other nodes are ready: an upgrade begins with a region that is well. Or
-        once it is clear that none is, not even this one: there is nothing to keep, and another
-        release may be what helps.
+    def erase(self, paths: Sequence[str], keep: Sequence[str]) -> None:
+        request: messages.EraseDisksRequest = {**self._request(paths), "keep": list(keep)}
+        call(self._plan.host, messages.ERASE_DISKS, request)
 
-        Raises:
-            SubstrateError: One stays away.
-        """
-        members = member_addresses(self.settings(self._plan.node.name))
-        others = [
-            name for name in members if name != self._plan.node.name and name in self._plan.hosts
-        ]
-        try:
-            wait_until(
-                lambda: len(self.ready(others)) == len(others),
-                timeout_s=_HEALTH_PATIENCE_S,
-                what="the other nodes",
-            )
-        except WaitTimeout:
-            ready = self.ready([*others, self._plan.node.name])
-            if not ready:
-                return
-            missing = sorted({*others} - {*ready})
+    def _request(self, paths: Sequence[str]) -> messages.DisksRequest:
+        return {"owner": self._plan.owner(), "paths": list(paths)}
+
+
+def require_others_on_old_releases(
+    plan: HostPlan, neighbours: HostNeighbours, refusal: str
+) -> None:
+    """Before an upgrade or a reboot, require all other nodes if the cluster lacks `ok-to-stop`.
+
+    A cluster in which no node is ready passes, because another release may be what fixes it.
+
+    Raises:
+        SubstrateError: Another node is not ready. The message starts with `refusal`.
+    """
+    name = plan.node.name
+    members = list(member_addresses(neighbours.settings(name)))
+    others = [one for one in members if one != name and one in plan.hosts]
+
+    def are_ready() -> bool:
+        return len(neighbours.ready(others)) == len(others)
+
+    if are_ready() or is_downtime_allowed(plan.node) or has_checks(name, members, neighbours):
+        return
+    try:
+        wait_until(are_ready, timeout_s=_HEALTH_PATIENCE_S, what="the other nodes")
+    except WaitTimeout:
+        ready = neighbours.ready([*others, name])
+        missing = sorted({*others} - {*ready})
+        if ready and missing:
+            remedy = " ".join(filter(None, map(neighbours.host_problem, missing)))
             raise SubstrateError(
-                f"node {self._title()} goes on with its release: {', '.join(missing)} isn't ready; "
-                f"mend that, then run `up` again"
+                f"{refusal}: {', '.join(missing)} isn't ready. {remedy or 'Bring it back first.'}"
             ) from None
-
-    def _require_going_on(self) -> None:
-        unwell = self._turns.stopped.get(self._plan.stack)
-        if unwell is not None:
-            raise SubstrateError(
-                f"node {self._title()} goes on as it was: {unwell} couldn't be changed; "
-                f"mend that, then run `up` again"
-            )
-
-    def _title(self) -> str:
-        return f"{self._plan.node.region}/{self._plan.node.name}"
-
-    def _ask(self, name: str) -> messages.NodeSettings:
-        host = self._plan.hosts.get(name)
-        if host is None:
-            return {"settings": {}, "is_ready": False, "sealing_key": None}
-        try:
-            return call(
-                host, messages.SETTINGS, messages.OwnerRequest(owner=self._plan.owner(name))
-            )
-        except SubstrateError:
-            return {"settings": {}, "is_ready": False, "sealing_key": None}
 
 
 def _observe(plan: HostPlan, *, with_size: bool = False) -> messages.NodeState:
@@ -273,7 +266,7 @@ def _observe(plan: HostPlan, *, with_size: bool = False) -> messages.NodeState:
     return call(plan.host, messages.OBSERVE, request)
 
 
-def _certify(plan: HostPlan, certificate: Certificate, neighbours: _HostNeighbours) -> None:
+def _certify(plan: HostPlan, certificate: Certificate, neighbours: HostNeighbours) -> None:
     """Give the node its certificate; in its turn if that changes what clients are shown."""
     request: messages.CertifyRequest = {
         "owner": plan.owner(),
@@ -286,7 +279,8 @@ def _certify(plan: HostPlan, certificate: Certificate, neighbours: _HostNeighbou
     if not call(plan.host, messages.CERTIFY, request)["needs_turn"]:
         return
     request["has_turn"] = True
-    with neighbours.region_lock():
+    refusal = f"node {plan.node.region}/{plan.node.name} keeps its old certificate"
+    with turn_to_stop(plan.node, neighbours, refusal):
         try:
             call(plan.host, messages.CERTIFY, request)
         except SubstrateError:

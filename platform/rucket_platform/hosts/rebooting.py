@@ -4,40 +4,44 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket_platform.errors import SubstrateError, WaitTimeout
+from rucket_platform.errors import HostOff, SubstrateError, WaitTimeout
 from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.connection import call
-from rucket_platform.hosts.nodes import HostNodes
+from rucket_platform.hosts.nodes import HostNodes, require_others_on_old_releases
 from rucket_platform.substrates.substrate import NodeStatus
+from rucket_platform.substrates.turns import turn_to_stop
 from rucket_platform.wait import wait_until
 
 if TYPE_CHECKING:
     from rucket_platform.hosts.nodes import HostPlan
 
-_HEALTH_PATIENCE_S = 10.0
 _BACK_TIMEOUT_S = 900.0
 
 
-def reboot(plan: HostPlan) -> None:
-    """Reboot the host of a node; return once the node is ready again.
+def reboot(plan: HostPlan) -> bool:
+    """Reboot a node's host once `ok-to-stop` passes, and wait until the node is ready again.
+
+    Returns:
+        False if the host is off and was skipped.
 
     Raises:
-        SubstrateError: Another node of the region isn't ready, so that the host was left alone; or
-            this one isn't afterwards.
+        SubstrateError: The cluster cannot do without the node, or the node did not return.
     """
-    title = f"host {plan.host.name}"
-    others = [name for name in plan.hosts if name != plan.node.name]
-
-    def unwell() -> list[str]:
-        return [name for name in others if not _is_ready(plan, name)]
-
+    neighbours = HostNodes().neighbours(plan)
+    refusal = f"host {plan.host.name} wasn't rebooted"
     try:
-        wait_until(lambda: not unwell(), timeout_s=_HEALTH_PATIENCE_S, what="the other nodes")
-    except WaitTimeout:
-        raise SubstrateError(
-            f"{title} wasn't rebooted: {', '.join(unwell())} isn't ready; mend that, and try again"
-        ) from None
-    boot_id = call(plan.host, messages.REBOOT, messages.OwnerRequest(owner=plan.owner()))["boot_id"]
+        with turn_to_stop(plan.node, neighbours, refusal):
+            if len(plan.hosts) > 1:
+                require_others_on_old_releases(plan, neighbours, refusal)
+            boot = call(plan.host, messages.REBOOT, messages.OwnerRequest(owner=plan.owner()))
+            _wait_for_return(plan, boot["boot_id"])
+    except HostOff:
+        return False
+    return True
+
+
+def _wait_for_return(plan: HostPlan, boot_id: str) -> None:
+    title = f"host {plan.host.name}"
     trouble = ""
 
     def is_back() -> bool:
@@ -60,12 +64,3 @@ def reboot(plan: HostPlan) -> None:
         raise SubstrateError(
             f"after the reboot of {title}: {error}{trouble}; none was rebooted after it"
         ) from error
-
-
-def _is_ready(plan: HostPlan, node: str) -> bool:
-    try:
-        return call(
-            plan.hosts[node], messages.SETTINGS, messages.OwnerRequest(owner=plan.owner(node))
-        )["is_ready"]
-    except SubstrateError:
-        return False

@@ -30,7 +30,7 @@ from rucket_platform.image.packages import (
 )
 from rucket_platform.installation import user_cache
 from rucket_platform.resources import package_directory, product_version, resource
-from rucket_platform.substrates.turns import locked
+from rucket_platform.substrates.neighbours import locked
 
 RELEASE = "RUCKET_RELEASE"
 """Names a release that hosts have already, to be run instead of the installed one."""

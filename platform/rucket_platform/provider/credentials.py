@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Any
 from rucket_platform.errors import ResourceRefused
 from rucket_platform.provider.end_of_replication import REGIONS
 from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
+from rucket_platform.provider.region_leaving import is_given_up
 from rucket_platform.provider.resource_kind import Effect, Found, changed
 from rucket_platform.substrates.node_files import NodeFiles, write_private
 from rucket_platform.topology import MEMBER_COUNT_MIN, DataRemoval
@@ -144,7 +145,8 @@ def _require_enough_members(known: Properties, inputs: Properties) -> None:
     with_data = _with_data(directory)
     stays = set(before) == set(after) or len(set(before) & set(after)) >= MEMBER_COUNT_MIN
     grows = not before and len(with_data) == 1 and with_data <= set(after)
-    if with_data and not stays and not grows:
+    is_replaced = is_given_up(directory.name) and not set(before) & set(after)
+    if with_data and not stays and not grows and not is_replaced:
         raise ResourceRefused(
             f"a region keeps three of its nodes at least, or the only one that it had, and "
             f"{directory} has data of {', '.join(before or sorted(with_data))}: add nodes first, "

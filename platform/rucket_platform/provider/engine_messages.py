@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from typing import Any
 
 import grpc  # type: ignore[import-untyped]
@@ -17,9 +18,22 @@ class _Messages:
     last = ""
 
 
+class _ToEngine(logging.Handler):
+    """Shows warnings permanently, and other log records as progress."""
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if record.levelno >= logging.WARNING:
+            _send(engine_pb2.LogRequest(severity=engine_pb2.WARNING, message=record.getMessage()))
+        else:
+            tell(record.getMessage())
+
+
 def connect(engine_address: str) -> None:
-    """Have `tell` reach the engine there."""
+    """Send `tell` and this package's log records to the engine at that address."""
     _Messages.engine = engine_pb2_grpc.EngineStub(grpc.insecure_channel(engine_address))
+    logger = logging.getLogger("rucket_platform")
+    logger.setLevel(logging.INFO)
+    logger.addHandler(_ToEngine())
 
 
 def tell(text: str) -> None:
@@ -27,7 +41,12 @@ def tell(text: str) -> None:
     if _Messages.engine is None or text == _Messages.last:
         return
     _Messages.last = text
-    message = engine_pb2.LogRequest(severity=engine_pb2.INFO, message=text, ephemeral=True)
+    _send(engine_pb2.LogRequest(severity=engine_pb2.INFO, message=text, ephemeral=True))
+
+
+def _send(message: engine_pb2.LogRequest) -> None:
+    if _Messages.engine is None:
+        return
     try:
         _Messages.engine.Log(message, timeout=_TIMEOUT_S)
     except grpc.RpcError:

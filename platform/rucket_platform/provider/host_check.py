@@ -10,6 +10,7 @@ import logging
 import os
 import sys
 from collections import Counter
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from rucket_platform.errors import ResourceRefused, SubstrateError, TopologyError
@@ -30,7 +31,7 @@ from rucket_platform.hosts.release import RELEASE, build_archive, release_name
 from rucket_platform.provider.host_properties import host_of
 from rucket_platform.provider.properties import Properties, is_unknown
 from rucket_platform.provider.resource_kind import Effect, Found, changed
-from rucket_platform.topology import check_host
+from rucket_platform.topology import Host, check_host
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -70,7 +71,7 @@ class HostCheckKind:
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
         """Look at the hosts already: a preview that goes well shall not fail as an `up`."""
-        return _state(inputs, state, self._require_fit(_with_known_hosts(inputs)))
+        return _state(inputs, state, self._require_fit(_with_known_hosts(inputs), state))
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
         """Check all hosts, and copy the release to those that lack it."""
@@ -95,20 +96,39 @@ class HostCheckKind:
         """Nodes take away what was copied."""
 
     def _ensured(self, inputs: Properties, state: Properties) -> Properties:
-        wait_for_boot(_needs(inputs), inputs.get("boot_timeout_s") or 0)
-        found = self._require_fit(inputs)
+        needs, known = _needs(inputs), _known_hosts(state)
+        new = [one for one in needs if one.host not in known]
+        wait_for_boot(new, inputs.get("boot_timeout_s") or 0)
+        found = self._require_fit(inputs, state)
+        off = {one.host for one in needs} - {one.host for one in found}
         if not state or changed(("nodes",), state, inputs):
-            _refuse(find_blocked_ports(_needs(inputs)))
+            _refuse(find_blocked_ports(_without(off, needs)))
         _install(_lacking(found, inputs), inputs)
-        return _state(inputs, state, found)
+        # A host that is off may lack the release, so the next `up` has to check again.
+        skipped = {"hosts": f"off: {', '.join(sorted(host.name for host in off))}"} if off else {}
+        return _state(inputs, state, found) | skipped
 
-    def _require_fit(self, inputs: Properties) -> list[HostFacts]:
+    def _require_fit(self, inputs: Properties, state: Properties) -> list[HostFacts]:
         needs = _needs(inputs)
-        found, silent = look(needs)
+        found, silent = look(needs, may_be_off=_known_hosts(state))
         _refuse([*silent, *find_problems(needs, found, inputs["release"])])
         for warning in find_warnings(found):
             _logger.warning("%s", warning)
         return found
+
+
+def _known_hosts(state: Properties) -> set[Host]:
+    """The hosts that have passed this check before."""
+    return {host_of(node["host"]) for node in state.get("nodes", ())}
+
+
+def _without(off: set[Host], needs: list[HostNeeds]) -> list[HostNeeds]:
+    addresses = {address for host in off for address in (host.address, host.address_of_region)}
+    return [
+        replace(one, reaches=tuple(pair for pair in one.reaches if pair[0] not in addresses))
+        for one in needs
+        if one.host not in off
+    ]
 
 
 def _with_known_hosts(inputs: Properties) -> Properties:

@@ -1,37 +1,34 @@
 """`rucket:platform:HostNode`: one server on a host that is reached by SSH.
 
-Which change does what:
-
-| changed                                     | effect                                          |
-|---------------------------------------------|-------------------------------------------------|
-| region, node, s3_region, data_dir           | replacement, the old one first                  |
-| release, bind, ports, credentials, settings | in place: restart, one node of a region after   |
-|                                             | another                                         |
-| certificate                                 | in place: one node after another, no restart    |
-| hosts, data, start_timeout_s                | in place: nothing restarts                      |
-| status, config (found by refresh)           | in place: heal                                  |
-| its own host, where that is lost            | in place: others fill it (`host_secrets.py`)    |
+`change_classes.py` says which inputs restart the node. Only another region or name replaces it. If
+its host is off, an update leaves the old inputs in the state, so that a later `up` applies them.
 """
 
 from __future__ import annotations
 
+import logging
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from rucket_platform.clients.health import Health, probe
-from rucket_platform.errors import HostUnreachable, ResourceRefused, SubstrateError
+from rucket_platform.errors import HostOff, HostUnreachable, ResourceRefused, SubstrateError
 from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.connection import call
+from rucket_platform.hosts.neighbours import LOST_HOSTS, how_to_replace
 from rucket_platform.hosts.nodes import HostNodes, HostObservation, HostPlan
-from rucket_platform.provider.host_properties import LOST_HOSTS, host_of, lost_hosts
+from rucket_platform.provider.change_classes import ChangeClass, node_properties
+from rucket_platform.provider.host_properties import host_of, lost_hosts
 from rucket_platform.provider.leaving import leave_others
 from rucket_platform.provider.node import (
     CERTIFICATE,
     scheme_of,
     sections_of,
     wait_for_joining,
+    with_history,
 )
 from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
+from rucket_platform.provider.region_leaving import is_given_up
 from rucket_platform.provider.resource_kind import Effect, Found, changed
 from rucket_platform.settings_file.geo_section import GEO
 from rucket_platform.settings_file.server_config import ServerSettings, client_url, join_address
@@ -40,16 +37,15 @@ from rucket_platform.substrates.substrate import ConfigStatus, NodePlan, NodeSta
 from rucket_platform.topology import SECRET_SETTINGS, DataRemoval
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
-_REPLACING = ("region", "node", "s3_region", "data_dir")
-_RESTARTING = (
-    *("release", "bind", "port", "metrics_port"),
-    *("access_key_id", "secret_access_key", "sections"),
-)
-_QUIET = ("hosts", "data", "start_timeout_s", "root_disk_paths")
+_REPLACING = ("region", "node")
+_RESTARTING = node_properties(ChangeClass.ROLLING, without=("image", "command"))
+_QUIET = node_properties(ChangeClass.IN_PLACE, without=())
 _DESIRED = {"status": NodeStatus.RUNNING.value, "config": ConfigStatus.AS_DECLARED.value}
 _REACH_TIMEOUT_S = 2.0
+
+_logger = logging.getLogger(__name__)
 
 
 class HostNodeKind:
@@ -65,8 +61,10 @@ class HostNodeKind:
     }
     desired: Mapping[str, str] = _DESIRED
 
-    def __init__(self, nodes: HostNodes) -> None:
-        self._nodes = nodes
+    def __init__(
+        self, nodes: HostNodes, may_start_empty: Callable[[str], bool] = is_given_up
+    ) -> None:
+        self._nodes, self._may_start_empty = nodes, may_start_empty
 
     def check(self, inputs: Properties) -> dict[str, str]:
         """Nothing can be wrong that the topology hasn't judged."""
@@ -87,12 +85,24 @@ class HostNodeKind:
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
         """Start the node, or take over one that already runs as declared."""
-        return f"{inputs['stack']}/{inputs['region']}/{inputs['node']}", self._ensured(inputs)
+        return f"{inputs['stack']}/{inputs['region']}/{inputs['node']}", self._ensured({}, inputs)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
         """Restart the node with what is new; heal it."""
-        del resource_id, state
-        return self._ensured(inputs)
+        del resource_id
+        plan = host_plan(inputs)
+        neighbours = self._nodes.neighbours(plan)
+        try:
+            neighbours.settings(plan.node.name)
+        except HostOff as error:
+            problem = f"{error}. {how_to_replace(plan.host)}"
+            is_pending = bool(changed((*_RESTARTING, *CERTIFICATE), state, inputs))
+            is_moved = state["hosts"][plan.node.name] != inputs["hosts"][plan.node.name]
+            if is_moved or (is_pending and not neighbours.ready(list(plan.hosts))):
+                raise ResourceRefused(problem) from error
+            _logger.warning("Node %s was skipped: %s", plan.node.name, problem)
+            return {**state, "data": inputs["data"], "status": NodeStatus.UNREACHABLE.value}
+        return self._ensured(state, inputs)
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
         """Look whether it runs, and as it was declared."""
@@ -143,10 +153,12 @@ class HostNodeKind:
 
         certificate = plan.node.certificate
         authority = None if certificate is None else certificate.authority
-        leave_others(name, own, settings, endpoints, is_dead, authority)
+        given_up = is_lost or is_given_up(plan.node.region)
+        leave_others(name, own, settings, endpoints, is_dead, authority, is_lost=given_up)
 
-    def _ensured(self, inputs: Properties) -> Properties:
+    def _ensured(self, state: Properties, inputs: Properties) -> Properties:
         plan = host_plan(inputs)
+        plan = replace(plan, node=with_history(plan.node, state, inputs, self._may_start_empty))
         seen = self._nodes.ensure(plan)
         if plan.node.settings.sections.get(GEO):
             endpoint = _addresses(inputs)["endpoint"]

@@ -6,15 +6,12 @@ import os
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
+from rucket_platform.hosts.neighbours import LOST_HOSTS
 from rucket_platform.provider.resource_kind import changed
 from rucket_platform.topology import Host
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
-
-
-LOST_HOSTS = "RUCKET_LOST_HOSTS"
-"""Names, with blanks between them, the hosts that never come back."""
 
 
 def lost_hosts() -> list[str]:

@@ -17,14 +17,16 @@ from typing import TYPE_CHECKING, Any
 from rucket_platform.errors import ResourceRefused, SubstrateError
 from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.connection import call
+from rucket_platform.hosts.neighbours import LOST_HOSTS
 from rucket_platform.provider.credentials import generated_pair, given_pair
 from rucket_platform.provider.end_of_replication import REGIONS
-from rucket_platform.provider.host_properties import LOST_HOSTS, host_of, lost_hosts
+from rucket_platform.provider.host_properties import host_of, lost_hosts
 from rucket_platform.provider.leaving_hosts import LeavingHosts, s3_regions
 from rucket_platform.provider.leaving_pods import LeavingPods, noted_release
 from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
 from rucket_platform.provider.region_leaving import (
     LeavingRegion,
+    is_given_up,
     leave_deployment,
     lost_regions,
 )
@@ -130,7 +132,10 @@ def _require_staying(before: set[str], inputs: Properties) -> None:
     if inputs["section"] == GEO:
         return  # others are waited for
     grows = len(before) == 1 and before <= after
-    if before and before != after and not grows and len(before & after) < MEMBER_COUNT_MIN:
+    is_replaced = is_given_up(inputs["nodes"][0]["region"]) and not before & after
+    if is_replaced or grows:
+        return
+    if before and before != after and len(before & after) < MEMBER_COUNT_MIN:
         raise ResourceRefused(
             f"a region keeps three of its nodes at least, or the only one that it had: it has "
             f"{', '.join(sorted(before))}. Add nodes first, and take others away afterwards; or "

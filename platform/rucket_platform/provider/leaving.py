@@ -4,15 +4,18 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from rucket_platform.clients.admin import AdminClient
+from rucket_platform.clients.admin import AdminClient, SafetyCheck
 from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.health import answering
-from rucket_platform.errors import ResourceRefused, WaitTimeout
+from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable, WaitTimeout
 from rucket_platform.provider.engine_messages import tell
+from rucket_platform.provider.engine_operation import is_destroying
+from rucket_platform.provider.region_leaving import is_given_up
 from rucket_platform.settings_file.cluster_section import member_addresses
 from rucket_platform.settings_file.server_config import client_url
 from rucket_platform.substrates.certificate_files import read_certificate
 from rucket_platform.substrates.node_files import NodeFiles
+from rucket_platform.substrates.obstacles import Obstacle, wait_until_clear
 from rucket_platform.wait import wait_until
 
 if TYPE_CHECKING:
@@ -21,6 +24,7 @@ if TYPE_CHECKING:
 
 LEAVE_TIMEOUT_S = 60 * 60.0
 """So long others may take to get what it has; the next `up` goes on waiting."""
+_SAFETY_PATIENCE_S = 60.0
 
 
 def leave_cluster(directory: Path, is_dead: Callable[[], bool]) -> None:
@@ -43,7 +47,8 @@ def leave_cluster(directory: Path, is_dead: Callable[[], bool]) -> None:
     own = NodeFiles(directory).read_settings()
     certificate = read_certificate(directory)
     authority = None if certificate is None else certificate.authority
-    leave_others(directory.name, own, others, endpoints, is_dead, authority)
+    is_lost = is_given_up(directory.parent.name)
+    leave_others(directory.name, own, others, endpoints, is_dead, authority, is_lost=is_lost)
 
 
 def leave_others(
@@ -53,6 +58,8 @@ def leave_others(
     endpoints: Mapping[str, str],
     is_dead: Callable[[], bool],
     authority: str | None = None,
+    *,
+    is_lost: bool = False,
 ) -> None:
     """The same for node `name`, wherever it runs.
 
@@ -61,6 +68,7 @@ def leave_others(
         endpoints: Where these answer.
         is_dead: Whether it can't hand over what it has.
         authority: What vouches for the others' certificates; None for the public authorities.
+        is_lost: Whether the operator has given up whatever only this node holds.
 
     Raises:
         ResourceRefused: That takes too long.
@@ -70,7 +78,7 @@ def leave_others(
         for other, settings in others.items()
         if (members := member_addresses(settings)) and name not in members
     }
-    if not going_on or not member_addresses(own):
+    if not going_on or not member_addresses(own) or is_destroying():
         return
     one = next(iter(going_on.values()))
     region = Connection(
@@ -81,7 +89,10 @@ def leave_others(
         authority=authority,
     )
     client = AdminClient(region)
-    client.remove_node(name, is_lost=is_dead())
+    cannot_drain = is_dead()
+    if cannot_drain and not is_lost:
+        _wait_until_expendable(client, name)
+    client.remove_node(name, is_lost=cannot_drain)
     tell(f"{name} leaves its region once others have what it has")
     try:
         wait_until(
@@ -94,3 +105,29 @@ def leave_others(
             f"{name} is still leaving its region, and has to run until others have what it has: "
             f"run `up` again (rucket cluster rebalance shows how far it is)"
         ) from error
+    if not is_lost:
+        _wait_until_expendable(client, name)
+
+
+def _wait_until_expendable(client: AdminClient, name: str) -> None:
+    """Wait for `safe-to-destroy`. A server without that check relies on the drain alone."""
+
+    def find() -> Obstacle | None:
+        try:
+            reasons = client.run_check(SafetyCheck.DESTROY, [name])
+            if not reasons:
+                return None
+            missing = sum(backlog.missing_blobs for backlog in client.backlogs().values())
+        except (AdminApiError, ServerUnreachable) as error:
+            return Obstacle(f"The check failed: {error}.")
+        return Obstacle(" ".join(reasons), missing or None)
+
+    wait_until_clear(
+        find,
+        title=f"Waiting to remove {name}",
+        patience_s=_SAFETY_PATIENCE_S,
+        refuse=lambda reason: ResourceRefused(
+            f"Node {name} keeps its data, because it is not safe to destroy. {reason} If the node "
+            "is down, declare it again and run `up`, so that it can be drained."
+        ),
+    )

@@ -5,13 +5,12 @@ from __future__ import annotations
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
 
-import httpx
-
 from rucket_platform.clients.admin import AdminClient, GeoStatus
 from rucket_platform.clients.connection import Connection
 from rucket_platform.errors import ResourceRefused, SubstrateError
 from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.connection import call
+from rucket_platform.hosts.neighbours import HostTransport
 from rucket_platform.provider.host_properties import host_of
 from rucket_platform.settings_file.geo_section import GEO
 
@@ -22,33 +21,6 @@ if TYPE_CHECKING:
     from rucket_platform.topology import Host
 
 _RESTART_TIMEOUT_S = 180.0
-
-
-class HostTransport(httpx.BaseTransport):
-    """Has a host carry requests to its own server.
-
-    Args:
-        owner: Whose node it has to have.
-    """
-
-    def __init__(self, host: Host, owner: dict[str, str]) -> None:
-        self._host = host
-        self._owner = owner
-
-    def handle_request(self, request: httpx.Request) -> httpx.Response:
-        """Carry one."""
-        signed: messages.ProxyRequest = {
-            "owner": self._owner,
-            "method": request.method,
-            "path": request.url.raw_path.decode(),
-            "headers": dict(request.headers),
-            "body": request.read().decode(),
-        }
-        try:
-            answer = call(self._host, messages.PROXY_REQUEST, signed)
-        except SubstrateError as error:
-            raise httpx.ConnectError(str(error)) from error
-        return httpx.Response(answer["status"], text=answer["body"], request=request)
 
 
 class LeavingHosts:

@@ -1,30 +1,26 @@
 """`rucket:platform:Node`: one server process with its settings and its data.
 
-Which change does what:
-
-| changed                                        | effect                                 |
-|------------------------------------------------|----------------------------------------|
-| directory, region, node, s3_region, data_dir   | replacement, the old one first         |
-| bind, ports, credentials, settings, command,   | in place: restart with new settings,   |
-| image                                          | as a process or from the image;        |
-|                                                | nodes of a cluster one after another   |
-| data, start_timeout_s, another certificate     | in place: nothing restarts             |
-| status, config (found by refresh)              | in place: heal                         |
+`change_classes.py` says which inputs restart the node. Another directory, region or name replaces
+it, and so does another data directory of a single server. `data_guard.py` refuses a replacement
+that would lose data.
 """
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection
 from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable
+from rucket_platform.provider.change_classes import ChangeClass, node_properties
 from rucket_platform.provider.credentials import stored_sealing_key
 from rucket_platform.provider.leaving import leave_cluster
 from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
+from rucket_platform.provider.region_leaving import is_given_up
 from rucket_platform.provider.resource_kind import Effect, Found, changed
-from rucket_platform.settings_file.cluster_section import CLUSTER
+from rucket_platform.settings_file.cluster_section import CLUSTER, member_addresses
 from rucket_platform.settings_file.geo_section import GEO
 from rucket_platform.settings_file.server_config import ServerSettings, join_address
 from rucket_platform.settings_file.text_file import read_toml
@@ -35,6 +31,7 @@ from rucket_platform.substrates.certificate_files import (
     tls_settings,
 )
 from rucket_platform.substrates.container_files import ContainerFiles
+from rucket_platform.substrates.disk_changes import DiskLayout
 from rucket_platform.substrates.node_files import NodeFiles
 from rucket_platform.substrates.substrate import (
     ConfigStatus,
@@ -52,27 +49,22 @@ from rucket_platform.topology import (
 from rucket_platform.wait import wait_until
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
-_REPLACING = ("directory", "region", "node", "s3_region", "data_dir")
-_RESTARTING = (
-    "bind",
-    "port",
-    "metrics_port",
-    "access_key_id",
-    "secret_access_key",
-    "sections",
-    "command",
-    "image",
-)
+_REPLACING = ("directory", "region", "node")
+_RESTARTING = node_properties(ChangeClass.ROLLING, without=("release",))
 CERTIFICATE = ("certificate", "certificate_key", "authority")
 """What a node shows to clients, if it speaks TLS: the server reads it again by itself."""
-_QUIET = ("data", "start_timeout_s")
+_QUIET = node_properties(ChangeClass.IN_PLACE, without=("hosts", "root_disk_paths"))
 _DESIRED = {"status": NodeStatus.RUNNING.value, "config": ConfigStatus.AS_DECLARED.value}
 
 
 class NodeKind:
-    """Nodes on one substrate."""
+    """Nodes on one substrate.
+
+    Args:
+        may_start_empty: Whether the region of that name may abandon its data.
+    """
 
     token = "rucket:platform:Node"
     secrets = frozenset({"secret_access_key", "certificate_key", *SECRET_SETTINGS})
@@ -84,8 +76,10 @@ class NodeKind:
     }
     desired: Mapping[str, str] = _DESIRED
 
-    def __init__(self, substrate: Substrate) -> None:
-        self._substrate = substrate
+    def __init__(
+        self, substrate: Substrate, may_start_empty: Callable[[str], bool] = is_given_up
+    ) -> None:
+        self._substrate, self._may_start_empty = substrate, may_start_empty
 
     def check(self, inputs: Properties) -> dict[str, str]:
         """Refuse what could only fail later."""
@@ -104,7 +98,8 @@ class NodeKind:
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Tell what differs from what was declared last, or was found by refresh."""
         in_place = changed((*_RESTARTING, *_QUIET, *CERTIFICATE, *_DESIRED), state, inputs)
-        replacing = changed(_REPLACING, state, inputs)
+        is_single = not member_addresses(state.get("sections") or {})
+        replacing = changed((*_REPLACING, "data_dir") if is_single else _REPLACING, state, inputs)
         return dict.fromkeys(in_place, Effect.UPDATE) | dict.fromkeys(replacing, Effect.REPLACE)
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
@@ -121,12 +116,12 @@ class NodeKind:
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
         """Start the node, or take over one that already runs as declared."""
-        return inputs["directory"], self._ensured(inputs)
+        return inputs["directory"], self._ensured({}, inputs)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
         """Restart the node with its new settings, if they are new; heal it."""
-        del resource_id, state
-        return self._ensured(inputs)
+        del resource_id
+        return self._ensured(state, inputs)
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
         """Look whether it runs, and with the settings that were declared."""
@@ -149,8 +144,8 @@ class NodeKind:
         status, _ = self._substrate.status(directory, _addresses(state)["endpoint"])
         return status in (NodeStatus.DEAD, NodeStatus.ABSENT)
 
-    def _ensured(self, inputs: Properties) -> Properties:
-        plan = _plan(inputs)
+    def _ensured(self, state: Properties, inputs: Properties) -> Properties:
+        plan = with_history(_plan(inputs), state, inputs, self._may_start_empty)
         seen = self._substrate.ensure(plan)
         if plan.settings.sections.get(GEO):
             wait_for_joining(inputs, _addresses(inputs)["endpoint"])
@@ -176,6 +171,20 @@ def _plan(inputs: Properties) -> NodePlan:
         start_timeout_s=float(inputs["start_timeout_s"]),
         image=inputs.get("image"),
         certificate=certificate_of(inputs),
+    )
+
+
+def with_history(
+    plan: NodePlan, state: Properties, inputs: Properties, may_start_empty: Callable[[str], bool]
+) -> NodePlan:
+    """Add to a plan which directories the node had, and what may happen to them."""
+    former = DiskLayout.of(state["data_dir"], state.get("sections") or {}) if state else None
+    return replace(
+        plan,
+        may_start_empty=may_start_empty(plan.region),
+        former_directories=() if former is None else former.directories,
+        # An `up` that introduces `data: delete` does not erase anything yet.
+        deletes_data=state.get("data") == inputs["data"] == DataRemoval.DELETE,
     )
 
 

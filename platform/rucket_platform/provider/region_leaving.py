@@ -7,6 +7,7 @@ import time
 from typing import TYPE_CHECKING, Protocol
 
 from rucket_platform.errors import PlatformError, ResourceRefused
+from rucket_platform.invocation import command
 from rucket_platform.provider.engine_messages import tell
 
 if TYPE_CHECKING:
@@ -28,6 +29,11 @@ _PAUSE_S_MAX = 5.0
 def lost_regions() -> frozenset[str]:
     """The regions that may go with what they alone have."""
     return frozenset(os.environ.get(LOST_REGIONS, "").split())
+
+
+def is_given_up(region: str) -> bool:
+    """Whether the operator has named the region as one whose data may be lost."""
+    return region in lost_regions()
 
 
 class LeavingRegion(Protocol):
@@ -138,5 +144,5 @@ def _refusal(name: str, reason: str) -> ResourceRefused:
     return ResourceRefused(
         f"region {name} has to stay until the others have what it has, and {reason}. Mend that and "
         f"run `up` again (while {name} is down: `up` with it in the stack file first). Or give up "
-        f"what it alone has: {LOST_REGIONS}={name} make up"
+        f"what it alone has: {LOST_REGIONS}={name} {command('up')}"
     )

@@ -169,6 +169,28 @@ class HelmRelease(_Resource[HelmReleaseArgs]):
 
 
 @dataclass(frozen=True, slots=True)
+class ChangeCheckArgs:
+    """Where each region keeps its data; see `provider/change_check.py`."""
+
+    layouts: list[dict[str, Any]]
+
+
+class ChangeCheck(_Resource[ChangeCheckArgs]):
+    """Refuses a change that would lose data, before any other resource changes."""
+
+
+@dataclass(frozen=True, slots=True)
+class RemovalGuardArgs:
+    """The names of a deployment's regions; see `provider/change_check.py`."""
+
+    regions: list[str]
+
+
+class RemovalGuard(_Resource[RemovalGuardArgs]):
+    """Refuses an `up` that removes the whole deployment."""
+
+
+@dataclass(frozen=True, slots=True)
 class HostCheckArgs:
     """The hosts of a deployment; see `provider/host_check.py`."""
 

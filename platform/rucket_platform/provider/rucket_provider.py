@@ -39,7 +39,9 @@ from rucket_platform.hosts.restart_turns import RestartTurns
 from rucket_platform.provider.access_key import AccessKeyKind
 from rucket_platform.provider.bucket import BucketKind
 from rucket_platform.provider.certificates import CertificatesKind
+from rucket_platform.provider.change_check import ChangeCheckKind, RemovalGuardKind, layouts_of
 from rucket_platform.provider.credentials import CredentialsKind
+from rucket_platform.provider.data_guard import DataGuard
 from rucket_platform.provider.end_of_replication import require_copies
 from rucket_platform.provider.endpoint import EndpointKind, Fronts
 from rucket_platform.provider.helm_release import HelmReleaseKind
@@ -50,6 +52,7 @@ from rucket_platform.provider.iam_user import IamUserKind
 from rucket_platform.provider.monitoring import MonitoringKind, Watching
 from rucket_platform.provider.node import NodeKind
 from rucket_platform.provider.properties import from_engine, is_unknown, to_engine
+from rucket_platform.provider.region_layout import RegionLayout
 from rucket_platform.provider.replication import ReplicationKind
 from rucket_platform.provider.resource_kind import (
     Effect,
@@ -67,6 +70,12 @@ if TYPE_CHECKING:
     from rucket_platform.substrates.substrate import Substrate
 
 _CONNECTION_KEYS = ("endpoint", "s3_region", "access_key_id", "secret_access_key")
+# The kinds that hold a region's data.
+_LAYOUTS = {
+    NodeKind.token: RegionLayout.of_node,
+    HostNodeKind.token: RegionLayout.of_node,
+    HelmReleaseKind.token: RegionLayout.of_release,
+}
 _DIFF_KINDS = {
     (Effect.UPDATE, True, True): PropertyDiffKind.UPDATE,
     (Effect.UPDATE, False, True): PropertyDiffKind.ADD,
@@ -82,7 +91,8 @@ class RucketProvider(Provider):
 
     def __init__(self, substrate: Substrate) -> None:
         self._substrate = substrate
-        self._kinds = _by_token(_kinds(substrate, None))
+        self._guard = DataGuard(HelmReleases())
+        self._kinds = _by_token(_kinds(substrate, self._guard, None))
 
     async def get_schema(self, request: GetSchemaRequest) -> GetSchemaResponse:
         """Describe the resources, for `pulumi import` and the like."""
@@ -102,7 +112,7 @@ class RucketProvider(Provider):
                 other_endpoints=tuple(str(args.get("other_endpoints") or "").split()),
                 authority=args.get("authority"),
             )
-            self._kinds = _by_token(_kinds(self._substrate, connection))
+            self._kinds = _by_token(_kinds(self._substrate, self._guard, connection))
         return ConfigureResponse(accept_secrets=True, supports_preview=True)
 
     async def check(self, request: CheckRequest) -> CheckResponse:
@@ -114,6 +124,9 @@ class RucketProvider(Provider):
             or kind.check(inputs)
             or require_copies(from_engine(request.old_inputs), inputs)
         )
+        if not wrong and kind.token == ChangeCheckKind.token:
+            before = layouts_of(from_engine(request.old_inputs))
+            await asyncio.to_thread(self._guard.check_deployment, before, layouts_of(inputs))
         return CheckResponse(
             inputs=to_engine(inputs, kind.secrets),
             failures=[CheckFailure(key, reason) for key, reason in wrong.items()],
@@ -124,6 +137,9 @@ class RucketProvider(Provider):
         kind = self._kind(request.type)
         state = from_engine(request.old_state)
         inputs = from_engine(request.new_inputs)
+        layout_of = _LAYOUTS.get(kind.token)
+        if layout_of is not None:
+            await asyncio.to_thread(self._guard.check_resource, layout_of(state), layout_of(inputs))
         effects = {
             key: effect
             for key, effect in kind.diff(state, inputs).items()
@@ -183,7 +199,10 @@ class RucketProvider(Provider):
     async def delete(self, request: DeleteRequest) -> None:
         """Remove a resource."""
         kind = self._kind(request.type)
-        await asyncio.to_thread(kind.delete, request.resource_id, from_engine(request.properties))
+        state, layout_of = from_engine(request.properties), _LAYOUTS.get(kind.token)
+        if layout_of is not None:
+            await asyncio.to_thread(self._guard.check_deletion, layout_of(state), state.get("node"))
+        await asyncio.to_thread(kind.delete, request.resource_id, state)
 
     def _kind(self, types: str) -> ResourceKind:
         # A URN names the types of all parents too, the resource's own last.
@@ -194,8 +213,10 @@ class RucketProvider(Provider):
             raise ResourceRefused(f"this provider has no resource {token}") from None
 
 
-def _kinds(substrate: Substrate, connection: Connection | None) -> tuple[ResourceKind, ...]:
-    nodes, releases = NodeKind(substrate), HelmReleases()
+def _kinds(
+    substrate: Substrate, guard: DataGuard, connection: Connection | None
+) -> tuple[ResourceKind, ...]:
+    nodes, releases = NodeKind(substrate, guard.may_start_empty), HelmReleases()
     turns = RestartTurns()
     return (
         nodes,
@@ -207,7 +228,9 @@ def _kinds(substrate: Substrate, connection: Connection | None) -> tuple[Resourc
         HelmReleaseKind(releases, turns),
         HostCheckKind(),
         HostSecretsKind(releases),
-        HostNodeKind(HostNodes(turns)),
+        HostNodeKind(HostNodes(turns), guard.may_start_empty),
+        ChangeCheckKind(),
+        RemovalGuardKind(),
         BucketKind(connection),
         UserKind(connection),
         IamUserKind(connection),

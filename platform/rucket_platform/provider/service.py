@@ -6,10 +6,11 @@ place, but for another place, which is another service.
 
 from __future__ import annotations
 
+import logging
 from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 
-from rucket_platform.errors import ResourceRefused
+from rucket_platform.errors import HostOff, ResourceRefused
 from rucket_platform.provider.host_properties import changes_of_place, lost_hosts
 from rucket_platform.provider.resource_kind import Effect, Found, changed
 from rucket_platform.substrates.substrate import NodeStatus
@@ -19,6 +20,8 @@ if TYPE_CHECKING:
 
     from rucket_platform.provider.properties import Properties
     from rucket_platform.topology import Host
+
+_logger = logging.getLogger(__name__)
 
 
 class _Placed(Protocol):
@@ -106,8 +109,14 @@ class ServiceKind(ABC, Generic[_Plan, _View]):
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
         """Restart it if it has to go by something else; heal it."""
-        del resource_id, state
-        return self._ensured(inputs)
+        del resource_id
+        try:
+            return self._ensured(inputs)
+        except HostOff as error:
+            if changed(("host",), state, inputs):
+                raise
+            _logger.warning("%s. Its services are updated by the next `up` that reaches it.", error)
+            return {**state, "status": NodeStatus.UNREACHABLE.value}
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
         """Look whether it runs."""

@@ -78,9 +78,7 @@ class Commands:
     def up(self) -> int:
         """Deploy, and say how to use it."""
         stack = self._workspace.stack
-        separate = separate_regions(self._workspace.stack_file)
-        if separate is not None and "regions" in (outputs := self._engine.last_outputs()):
-            require_one_that_stays(read_outputs(outputs), separate)
+        self._require_a_region_that_stays()
         changes = self._engine.up()
         _print(f"{changes} changed; stack {stack} is up" if changes else f"{stack} is up already")
         deployment = read_outputs(self._engine.outputs())
@@ -95,6 +93,19 @@ class Commands:
         self._tell_unfinished(deployment)
         return 0
 
+    def preview(self) -> int:
+        """Show what `up` would change, or why it would be refused."""
+        stack = self._workspace.stack
+        self._require_a_region_that_stays()
+        changes = self._engine.preview()
+        _print(f"{changes} would change in stack {stack}" if changes else f"{stack} is up to date")
+        return 0
+
+    def _require_a_region_that_stays(self) -> None:
+        separate = separate_regions(self._workspace.stack_file)
+        if separate is not None and "regions" in (outputs := self._engine.last_outputs()):
+            require_one_that_stays(read_outputs(outputs), separate)
+
     def finish(self) -> int:
         """Have each region's release write its own formats, which the one before can't read."""
         for line in finish_upgrades(read_outputs(self._engine.outputs()).regions):
@@ -108,11 +119,18 @@ class Commands:
         ]
         if not nodes:
             raise StackError(f"stack {self._workspace.stack} has no hosts")
+        skipped = []
         # Region after region.
         for node in sorted(nodes, key=lambda one: (str(one["region"]), str(one["node"]))):
             plan = host_plan(node)
             with self._progress.step(f"rebooting {plan.host.name}", usually="some minutes"):
-                reboot(plan)
+                if not reboot(plan):
+                    skipped.append(plan.host.name)
+        if skipped:
+            raise StackError(
+                f"These hosts cannot be reached and were not rebooted: {', '.join(skipped)}. All "
+                "other hosts were rebooted."
+            )
         _print(f"all hosts of stack {self._workspace.stack} were rebooted")
         return 0
 
@@ -250,6 +268,7 @@ def _parser() -> argparse.ArgumentParser:
     )
     commands = parser.add_subparsers(dest="command", required=True, metavar="COMMAND")
     described = {
+        "preview": "show what `up` would change, or why it would be refused",
         "up": "deploy the stack's topology, or heal it",
         "finish": "finish an upgrade, after which there is no way back to the release before",
         "reboot": "reboot the hosts one after another, as a new kernel needs it",

@@ -87,7 +87,22 @@ class Engine:
             StackError: Something could not be deployed; the text says what, and why.
         """
         self.create_stack()
-        return self._work("deploying", "under half a minute", lambda stack, **how: stack.up(**how))
+        return self._work(
+            "deploying",
+            "under half a minute",
+            lambda stack, **how: stack.up(show_secrets=False, **how),
+        )
+
+    def preview(self) -> int:
+        """Show what `up` would do, and return how many resources it would change.
+
+        Raises:
+            StackError: `up` would be refused. The message gives the reason.
+        """
+        self.create_stack()
+        return self._work(
+            "previewing", "some seconds", lambda stack, **how: stack.preview(**how), is_preview=True
+        )
 
     def destroy(self) -> int:
         """Remove everything, data as declared; return how many resources that were.
@@ -97,7 +112,9 @@ class Engine:
         """
         self.require_stack()
         return self._work(
-            "removing", "under half a minute", lambda stack, **how: stack.destroy(**how)
+            "removing",
+            "under half a minute",
+            lambda stack, **how: stack.destroy(show_secrets=False, **how),
         )
 
     def outputs(self) -> dict[str, Any]:
@@ -161,7 +178,9 @@ class Engine:
         salt = (deployment.get("secrets_providers") or {}).get("state", {}).get("salt")
         return None if salt is None else str(salt)
 
-    def _work(self, title: str, usually: str, operate: Callable[..., object]) -> int:
+    def _work(
+        self, title: str, usually: str, operate: Callable[..., object], *, is_preview: bool = False
+    ) -> int:
         self._outputs_of_up = None
         if break_stale_locks(self._workspace):
             self._progress.say("the last run was cut off: its lock is removed")
@@ -174,7 +193,7 @@ class Engine:
         step = self._progress.step(f"{title} {self._workspace.stack}", usually=usually)
         # Ctrl-C reaches the engine, too, which gives its lock back only while it is listened to.
         with step as show, without_salt(self._workspace, self._salt), interrupts_deferred():
-            display = EngineDisplay(self._progress, show)
+            display = EngineDisplay(self._progress, show, is_preview=is_preview)
             try:
                 result = operate(
                     stack,
@@ -182,7 +201,6 @@ class Engine:
                     on_output=log.write,
                     on_error=log.write,
                     color="never",
-                    show_secrets=False,
                     parallel=_PARALLEL,
                 )
             except automation.CommandError as error:

@@ -21,7 +21,11 @@ _VERBS: dict[OpType, tuple[str, str]] = {
     OpType.IMPORT: ("=", "imported"),
 }
 # What the engine adds to an error that has been told already.
-_NOISE = ("update failed", "an unhandled error occurred: program exited with non-zero exit code")
+_NOISE = (
+    "update failed",
+    "preview failed",
+    "an unhandled error occurred: program exited with non-zero exit code",
+)
 _LIST_OF_ONE = "1 error occurred:\n\t* "  # before the error of a resource that is half made
 _KINDS = {
     "rucket:platform:Node": "node",
@@ -45,10 +49,14 @@ class EngineDisplay:
 
     Attributes:
         problems: What the engine called an error, in order.
-        change_count: How many resources it changed.
+        change_count: How many resources it changed, or would change in a preview.
     """
 
-    def __init__(self, progress: Progress, show: Callable[[str], None]) -> None:
+    def __init__(
+        self, progress: Progress, show: Callable[[str], None], *, is_preview: bool = False
+    ) -> None:
+        self._tense = "would be " if is_preview else ""
+        self._warnings: set[str] = set()
         self._progress = progress
         self._show = show
         self.problems: list[str] = []
@@ -64,6 +72,8 @@ class EngineDisplay:
             self._finished(event.res_outputs_event.metadata)
         elif event.diagnostic_event is not None and event.diagnostic_event.severity == "error":
             self._problem(event.diagnostic_event.urn, event.diagnostic_event.message)
+        elif event.diagnostic_event is not None and event.diagnostic_event.severity == "warning":
+            self._warn(event.diagnostic_event.message.strip())
         elif event.diagnostic_event is not None and event.diagnostic_event.ephemeral:
             self._show(event.diagnostic_event.message.strip())
 
@@ -73,7 +83,13 @@ class EngineDisplay:
         self.change_count += 1
         sign, verb = _VERBS[step.op]
         because = f" ({', '.join(sorted(step.detailed_diff))})" if step.detailed_diff else ""
-        self._progress.say(f"  {sign} {_title(step)} {verb}{because}")
+        self._progress.say(f"  {sign} {_title(step)} {self._tense}{verb}{because}")
+
+    def _warn(self, message: str) -> None:
+        text = message.removeprefix("warning: ")
+        if text not in self._warnings:
+            self._warnings.add(text)
+            self._progress.say(f"warning: {text}")
 
     def _problem(self, urn: str | None, message: str) -> None:
         text = message.strip().removeprefix("error: ").removeprefix(_LIST_OF_ONE)

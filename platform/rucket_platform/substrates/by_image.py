@@ -2,14 +2,23 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from rucket_platform.settings_file.server_config import client_url
+from rucket_platform.substrates import data_directories
 from rucket_platform.substrates.container_files import ContainerFiles
 from rucket_platform.substrates.containers import Containers
+from rucket_platform.substrates.disk_changes import change_disks, finish_disk_change
 from rucket_platform.substrates.local_process import LocalProcesses
+from rucket_platform.substrates.neighbours import NeighbourDirectories
+from rucket_platform.substrates.node_files import NodeFiles
+from rucket_platform.substrates.turns import turn_to_restart
 
 if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
     from rucket_platform.substrates.substrate import NodePlan, NodeStatus, Observation, Substrate
 
 
@@ -25,14 +34,22 @@ class ByImage:
 
     def ensure(self, plan: NodePlan) -> Observation:
         """Make the node run exactly as planned; see `Substrate`."""
-        in_container = _in_container(plan.directory)
-        if in_container != (plan.image is not None):
-            # It has to give up ports and data before the other may take them.
-            present: Substrate = self._containers if in_container else self._processes
-            data_dir = Path(plan.settings.data_dir)
-            present.remove(plan.directory, data_dir, delete_data=False)
+        neighbours = NeighbourDirectories(plan.directory)
+        disks = _LocalDisks(self, plan, self._run)
+        change_disks(plan, disks, neighbours)
+        seen = self._run(plan)
+        finish_disk_change(plan, disks, neighbours)
+        return seen
+
+    def _run(self, plan: NodePlan) -> Observation:
         planned: Substrate = self._processes if plan.image is None else self._containers
-        return planned.ensure(plan)
+        if _in_container(plan.directory) == (plan.image is not None):
+            return planned.ensure(plan)
+        # The process or container must release its ports and data before its successor starts.
+        disks, neighbours = _LocalDisks(self, plan, self._run), NeighbourDirectories(plan.directory)
+        with turn_to_restart(plan, neighbours) if disks.is_running() else nullcontext():
+            disks.stop()
+            return planned.ensure(plan)
 
     def observe(self, plan: NodePlan) -> Observation:
         """Look at the node without touching it; see `Substrate`."""
@@ -48,6 +65,39 @@ class ByImage:
 
     def _present(self, directory: Path) -> Substrate:
         return self._containers if _in_container(directory) else self._processes
+
+
+class _LocalDisks:
+    """The `NodeDisks` of a process or container on this machine."""
+
+    def __init__(self, nodes: ByImage, plan: NodePlan, run: Callable[[NodePlan], object]) -> None:
+        self._nodes, self._plan, self._run = nodes, plan, run
+
+    def is_running(self) -> bool:
+        directory = self._plan.directory
+        server = NodeFiles(directory).read_settings().get("server", {})
+        has_bind = "bind" in server
+        endpoint = client_url(server["bind"], server) if has_bind else self._plan.settings.endpoint
+        return self._nodes.status(directory, endpoint)[1] is not None
+
+    def stop(self) -> None:
+        self._nodes.remove(
+            self._plan.directory, Path(self._plan.settings.data_dir), delete_data=False
+        )
+
+    def run(self, plan: NodePlan) -> None:
+        self._run(plan)
+
+    def contents(self, paths: Sequence[str]) -> dict[str, str]:
+        return {path: data_directories.content_of(path) for path in paths}
+
+    def retire(self, paths: Sequence[str]) -> None:
+        for path in paths:
+            data_directories.retire(path)
+
+    def erase(self, paths: Sequence[str], keep: Sequence[str]) -> None:
+        for path in paths:
+            data_directories.erase(path, [*keep, str(self._plan.directory), str(Path.home())])
 
 
 def _in_container(directory: Path) -> bool:

@@ -47,6 +47,9 @@ class NodePlan:
         start_timeout_s: How long it may take until it is ready.
         image: The container image that it runs from; None for a process of this machine.
         certificate: What it shows to clients; None for plain HTTP.
+        may_start_empty: Whether the node may abandon data that no other node can restore.
+        former_directories: Its data directories at the last successful deployment.
+        deletes_data: Whether directories that it no longer uses are erased.
     """
 
     region: str
@@ -57,6 +60,9 @@ class NodePlan:
     start_timeout_s: float
     image: str | None = None
     certificate: Certificate | None = None
+    may_start_empty: bool = False
+    former_directories: tuple[str, ...] = ()
+    deletes_data: bool = False
 
 
 @dataclass(frozen=True, slots=True)

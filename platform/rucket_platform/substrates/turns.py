@@ -1,94 +1,45 @@
-"""Which node may be stopped, so that others go on.
+"""Rolling restarts: stops one node at a time, and only while its cluster can do without it.
 
-A node of a cluster is stopped in its turn: while it holds the lock on the
-region's directory, and a majority of all members is ready without it. It keeps the lock until it is
-ready again, or has failed: then the next ones wait in vain, say so, and go on serving as they are.
+A node of a cluster is stopped in its turn, that is, while it holds the region's lock and
+`ok-to-stop` passes. It keeps the lock until it is ready again or has failed. After a failure the
+check refuses the other nodes, so they keep serving with their old settings.
 
-A member that doesn't run takes nothing away by starting, and needs no turn. Nor does any where
-nobody is ready: there is nothing to keep, and they need each other to become ready.
+A node that is not running needs no turn. Neither does a node of a cluster in which no node is
+ready, because there is no service to protect and the nodes need each other to become ready.
 
-Regions that replicate and have one node each restart one after another, so that clients find what
-they want in another one meanwhile.
+Single servers that replicate restart one after another, so that one region always serves.
 """
 
 from __future__ import annotations
 
-import fcntl
+import logging
 import os
-import time
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, Protocol
+from functools import partial
+from typing import TYPE_CHECKING
 
-from rucket_platform.clients.health import Health, probe
 from rucket_platform.errors import SubstrateError, WaitTimeout
 from rucket_platform.settings_file.cluster_section import CLUSTER, member_addresses
 from rucket_platform.settings_file.geo_section import GEO
-from rucket_platform.settings_file.server_config import client_url
-from rucket_platform.substrates.node_files import NodeFiles
+from rucket_platform.substrates.cluster_checks import obstacle_to_stopping
+from rucket_platform.substrates.neighbours import NeighbourDirectories
+from rucket_platform.substrates.obstacles import when_clear
 from rucket_platform.substrates.substrate import ConfigStatus, NodeStatus, Observation
 from rucket_platform.wait import wait_until
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
-    from contextlib import AbstractContextManager
-    from pathlib import Path
+    from collections.abc import Callable, Iterator
 
+    from rucket_platform.substrates.neighbours import Neighbours
     from rucket_platform.substrates.substrate import NodePlan
 
-_PROBE_TIMEOUT_S = 2.0
-# For so long nobody may be ready while members choose a leader.
+ALLOW_DOWNTIME = "RUCKET_ALLOW_DOWNTIME"
+"""Names the regions, separated by spaces, whose nodes restart without `ok-to-stop`."""
+
+# No node is ready while a cluster elects a leader.
 _ELECTION_PATIENCE_S = 10.0
-_PAUSE_S = 0.25
 
-
-class Neighbours(Protocol):
-    """The nodes of a region as they are now, by their names, whatever was planned."""
-
-    def settings(self, name: str) -> Mapping[str, Any]:
-        """What the `rucket.toml` of a node says; nothing where there is none."""
-
-    def ready(self, names: Sequence[str]) -> list[str]:
-        """Those of `names` who are ready, where each one listens now."""
-
-    def region_lock(self) -> AbstractContextManager[None]:
-        """Held by the node of the region whose turn it is."""
-
-    def deployment_lock(self) -> AbstractContextManager[None]:
-        """The same among all regions."""
-
-
-class NeighbourDirectories:
-    """Nodes of this machine, whose directories lie beside each other.
-
-    Args:
-        directory: Of one of them.
-    """
-
-    def __init__(self, directory: Path) -> None:
-        self._region = directory.parent
-
-    def settings(self, name: str) -> Mapping[str, Any]:
-        """See `Neighbours`."""
-        return NodeFiles(self._region / name).read_settings()
-
-    def ready(self, names: Sequence[str]) -> list[str]:
-        """See `Neighbours`."""
-        servers = {name: self.settings(name).get("server", {}) for name in names}
-        return [
-            name
-            for name, server in servers.items()
-            if "bind" in server
-            and probe(client_url(server["bind"], server), timeout_s=_PROBE_TIMEOUT_S)
-            is Health.READY
-        ]
-
-    def region_lock(self) -> AbstractContextManager[None]:
-        """See `Neighbours`."""
-        return locked(self._region)
-
-    def deployment_lock(self) -> AbstractContextManager[None]:
-        """See `Neighbours`."""
-        return locked(self._region.parent)
+_logger = logging.getLogger(__name__)
 
 
 def ensure_in_turn(
@@ -111,18 +62,74 @@ def ensure_in_turn(
     seen = observe()
     if _is_as_planned(seen):
         return seen
-    neighbours = neighbours or NeighbourDirectories(plan.directory)
-    if seen.pid is not None and _is_a_region_of_several(plan):
-        with neighbours.deployment_lock():
-            restart()
-    elif seen.pid is None or not _needs_turn(plan, neighbours):
+    if seen.pid is None:
         restart()
-    else:
-        with _turn(plan, neighbours):
-            # It may have been waiting for others, and is well since they are there.
-            if not _is_as_planned(observe()):
-                restart()
+        return observe()
+    with turn_to_restart(plan, neighbours or NeighbourDirectories(plan.directory)) as has_waited:
+        # The node may only have been waiting for the other nodes.
+        if not has_waited or not _is_as_planned(observe()):
+            restart()
     return observe()
+
+
+@contextmanager
+def turn_to_restart(plan: NodePlan, neighbours: Neighbours) -> Iterator[bool]:
+    """Wait until a running node may restart with `plan`. Yields whether it had to take a turn.
+
+    Raises:
+        SubstrateError: The cluster cannot do without the node.
+    """
+    if _is_a_region_of_several(plan):
+        with neighbours.deployment_lock():
+            yield False
+    elif _needs_turn(plan, neighbours):
+        title = f"node {plan.region}/{plan.name} goes on as it was: it has to restart, and cannot"
+        with turn_to_stop(plan, neighbours, title):
+            yield True
+    else:
+        yield False
+
+
+@contextmanager
+def turn_to_stop(plan: NodePlan, neighbours: Neighbours, refusal: str) -> Iterator[None]:
+    """Wait until `ok-to-stop` passes for the node. Its turn ends with the block.
+
+    Args:
+        refusal: The start of the error message, which says what was not done.
+
+    Raises:
+        SubstrateError: The check kept failing for `start_timeout_s`, and repair made no progress.
+    """
+    # Nodes that are being added become ready only after the current members have restarted.
+    is_member = bool(member_addresses(plan.settings.sections))
+    members = list(member_addresses(neighbours.settings(plan.name))) if is_member else []
+    if members and is_down(neighbours, members):
+        yield
+        return
+    if is_downtime_allowed(plan):
+        _logger.warning("%s skips ok-to-stop for node %s.", ALLOW_DOWNTIME, plan.name)
+        members = []
+
+    def refuse(reason: str) -> SubstrateError:
+        return SubstrateError(
+            f"{refusal}: {reason} The cluster cannot do without {plan.name} now, so nothing was "
+            "changed on it. Run the command again later. To accept an outage instead, set "
+            f"{ALLOW_DOWNTIME}={plan.region}."
+        )
+
+    with when_clear(
+        partial(obstacle_to_stopping, plan.name, members, neighbours),
+        title=f"Waiting to stop {plan.name}",
+        patience_s=plan.start_timeout_s,
+        refuse=refuse,
+        lock=neighbours.region_lock,
+    ):
+        yield
+
+
+def is_downtime_allowed(plan: NodePlan) -> bool:
+    """Whether the operator accepts an outage of the node's region."""
+    return plan.region in os.environ.get(ALLOW_DOWNTIME, "").split()
 
 
 def _is_as_planned(seen: Observation) -> bool:
@@ -152,51 +159,8 @@ def _needs_turn(plan: NodePlan, neighbours: Neighbours) -> bool:
     return all(before[name] == after[name] for name in before.keys() & after.keys())
 
 
-@contextmanager
-def _turn(plan: NodePlan, neighbours: Neighbours) -> Iterator[None]:
-    """Wait until the node may be stopped; its turn ends with the block.
-
-    Raises:
-        SubstrateError: Too few of the others were ready for `start_timeout_s`, in which nobody else
-            had a turn.
-    """
-    # Those that are there already: others become ready once these know them.
-    members = list(member_addresses(neighbours.settings(plan.name)))
-    if _is_down(neighbours, members):
-        yield
-        return
-    majority = len(members) // 2 + 1
-    patience_s = plan.start_timeout_s
-    while True:
-        with neighbours.region_lock():
-            begun_s = time.monotonic()
-            others = neighbours.ready([name for name in members if name != plan.name])
-            if len(others) >= majority:
-                yield
-                return
-        # Unlocked: it may be the turn of another one that is missing here.
-        time.sleep(_PAUSE_S)
-        patience_s -= time.monotonic() - begun_s
-        if patience_s <= 0:
-            raise SubstrateError(
-                f"node {plan.region}/{plan.name} goes on as it was: it has to restart, but without "
-                f"it the region needs {majority} nodes that are ready, and has "
-                f"{', '.join(others) or 'none'}; mend the others, then run `up` again"
-            )
-
-
-@contextmanager
-def locked(directory: Path) -> Iterator[None]:
-    """Hold the lock on a directory; waits for whoever holds it."""
-    lock = os.open(directory, os.O_RDONLY)
-    try:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        yield
-    finally:
-        os.close(lock)
-
-
-def _is_down(neighbours: Neighbours, members: list[str]) -> bool:
+def is_down(neighbours: Neighbours, members: list[str]) -> bool:
+    """Whether no member becomes ready within the time that an election takes."""
     try:
         wait_until(
             lambda: bool(neighbours.ready(members)),

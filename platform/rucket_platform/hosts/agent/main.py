@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from rucket_platform.hosts.agent import (
     certificates,
+    disks,
     machine,
     messages,
     node,
@@ -24,6 +25,9 @@ ROUTES = (
     Route(messages.SETTINGS, node.settings),
     Route(messages.HIDE, node.hide),
     Route(messages.REMOVE, node.remove),
+    Route(messages.INSPECT_DISKS, disks.inspect),
+    Route(messages.RETIRE_DISKS, disks.retire),
+    Route(messages.ERASE_DISKS, disks.erase),
     Route(messages.PROXY_REQUEST, server.proxy_request),
     Route(messages.CERTIFY, certificates.certify),
     Route(messages.START_SERVICES, services.start),

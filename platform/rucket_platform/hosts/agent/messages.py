@@ -185,6 +185,7 @@ class ProxyRequest(TypedDict):
     path: str
     headers: dict[str, str]
     body: str
+    timeout_s: NotRequired[float]
 
 
 class ProxyResponse(TypedDict):
@@ -208,6 +209,25 @@ class RemoveRequest(TypedDict):
     data_dir: str
     devices: NotRequired[list[str]]
     delete_data: bool
+
+
+class DisksRequest(TypedDict):
+    """Directories that a node uses, has used or will use."""
+
+    owner: Owner
+    paths: list[str]
+
+
+class EraseDisksRequest(DisksRequest):
+    """A directory that contains one of `keep` is not erased."""
+
+    keep: list[str]
+
+
+class DiskContents(TypedDict):
+    """`empty`, `used`, `retired` or `unreadable`, by path."""
+
+    contents: dict[str, str]
 
 
 class ListenRequest(TypedDict):
@@ -293,6 +313,9 @@ PROXY_REQUEST = Operation[ProxyRequest, ProxyResponse]("proxy_request", is_read_
 CERTIFY = Operation[CertifyRequest, CertifyResponse]("certify")
 HIDE = Operation[HideRequest, Empty]("hide")
 REMOVE = Operation[RemoveRequest, Empty]("remove")
+INSPECT_DISKS = Operation[DisksRequest, DiskContents]("inspect_disks", is_read_only=True)
+RETIRE_DISKS = Operation[DisksRequest, Empty]("retire_disks")
+ERASE_DISKS = Operation[EraseDisksRequest, Empty]("erase_disks")
 START_SERVICES = Operation[StartServicesRequest, ServiceStates]("start_services")
 OBSERVE_SERVICES = Operation[ObserveServicesRequest, ServiceStates](
     "observe_services", is_read_only=True

@@ -28,8 +28,9 @@ def proxy_request(request: ProxyRequest) -> ProxyResponse:
         headers=request["headers"],
         method=request["method"],
     )
+    timeout_s = request.get("timeout_s", _REQUEST_TIMEOUT_S)
     try:
-        with _opener().open(forwarded, timeout=_REQUEST_TIMEOUT_S) as response:
+        with _opener().open(forwarded, timeout=timeout_s) as response:
             return {"status": response.status, "body": response.read().decode("utf-8", "replace")}
     except urllib.error.HTTPError as error:
         return {"status": error.code, "body": error.read().decode("utf-8", "replace")}

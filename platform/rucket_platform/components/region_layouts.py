@@ -1,0 +1,62 @@
+"""Describes to the provider where each region of a topology keeps its data."""
+
+from __future__ import annotations
+
+from dataclasses import fields, replace
+from typing import TYPE_CHECKING, Any
+
+from rucket_platform.components.host_address import properties_of
+from rucket_platform.provider.region_layout import RegionLayout, volume_values
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from pathlib import Path
+
+    from rucket_platform.components.host_address import HostAddress
+    from rucket_platform.topology import Region, Topology
+
+
+def region_layouts(
+    stack: str, topology: Topology, directory: Path, addresses: Mapping[str, HostAddress]
+) -> list[dict[str, Any]]:
+    """Return the inputs of a `ChangeCheck`."""
+    layouts = [_layout(stack, one, topology, directory, addresses) for one in topology.regions]
+    return [{field.name: getattr(one, field.name) for field in fields(one)} for one in layouts]
+
+
+def _layout(
+    stack: str,
+    region: Region,
+    topology: Topology,
+    directory: Path,
+    addresses: Mapping[str, HostAddress],
+) -> RegionLayout:
+    layout = RegionLayout(
+        name=region.name,
+        s3_region=region.s3_region,
+        stack=stack,
+        replicas=sorted(one.s3_region for one in topology.regions) if topology.replicate else [],
+        nodes=[node.name for node in region.nodes],
+        buckets={
+            bucket.name: bucket.force_destroy and not topology.is_declared_elsewhere(bucket, region)
+            for bucket in region.buckets
+        },
+    )
+    pods = region.kubernetes
+    if pods is not None:
+        volumes = volume_values(region.name, pods.values)
+        return replace(layout, namespace=pods.namespace, context=pods.context, volumes=volumes)
+    if topology.hosts:
+        return replace(
+            layout,
+            hosts={
+                one.name: properties_of(topology.host_of(one), addresses) for one in region.nodes
+            },
+            data_dirs={node.name: node.devices[0].path_on_host for node in region.nodes},
+        )
+    own = directory / region.name
+    return replace(
+        layout,
+        directory=str(own),
+        data_dirs={node.name: str(own / node.name / node.devices[0].path) for node in region.nodes},
+    )

@@ -1,0 +1,147 @@
+"""Reaches the nodes of a region through their hosts, so this machine needs only SSH."""
+
+from __future__ import annotations
+
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any
+
+import httpx
+
+from rucket_platform.errors import HostUnreachable, SubstrateError
+from rucket_platform.hosts.agent import messages
+from rucket_platform.hosts.connection import call
+from rucket_platform.hosts.restart_turns import RestartTurns
+from rucket_platform.substrates.neighbours import admin_client
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping, Sequence
+    from contextlib import AbstractContextManager
+
+    from rucket_platform.clients.admin import AdminClient
+    from rucket_platform.topology import Host
+
+LOST_HOSTS = "RUCKET_LOST_HOSTS"
+"""Names the hosts, separated by spaces, that will not return."""
+
+
+class HostTransport(httpx.BaseTransport):
+    """Sends HTTP requests to a host's own server through the agent.
+
+    Args:
+        owner: The node that the host must have.
+    """
+
+    def __init__(self, host: Host, owner: messages.Owner) -> None:
+        self._host = host
+        self._owner = owner
+
+    def handle_request(self, request: httpx.Request) -> httpx.Response:
+        """Forward one request."""
+        signed: messages.ProxyRequest = {
+            "owner": self._owner,
+            "method": request.method,
+            "path": request.url.raw_path.decode(),
+            "headers": dict(request.headers),
+            "body": request.read().decode(),
+            "timeout_s": request.extensions["timeout"]["read"],
+        }
+        try:
+            answer = call(self._host, messages.PROXY_REQUEST, signed)
+        except SubstrateError as error:
+            raise httpx.ConnectError(str(error)) from error
+        return httpx.Response(answer["status"], text=answer["body"], request=request)
+
+
+class HostNeighbours:
+    """The `Neighbours` on hosts.
+
+    Args:
+        hosts: The host of each node, by the node's name.
+        own: The node that is being changed. A failure to read its settings is raised, because
+            empty settings would make it look like a new node that needs no care.
+    """
+
+    def __init__(
+        self,
+        stack: str,
+        region: str,
+        hosts: Mapping[str, Host],
+        turns: RestartTurns | None = None,
+        own: str | None = None,
+    ) -> None:
+        self._stack, self._region, self._hosts, self._own = stack, region, hosts, own
+        self._turns = turns or RestartTurns()
+        self._errors: dict[str, SubstrateError] = {}
+        self._last: dict[str, Mapping[str, Any]] = {}
+
+    def settings(self, name: str) -> Mapping[str, Any]:
+        """See `Neighbours`."""
+        found = self._ask(name)
+        if name == self._own and name in self._errors:
+            raise self._errors[name]
+        return found["settings"]
+
+    def ready(self, names: Sequence[str]) -> list[str]:
+        """See `Neighbours`."""
+        with ThreadPoolExecutor(max_workers=max(1, len(names))) as pool:
+            answers = list(pool.map(self._ask, names))
+        return [name for name, answer in zip(names, answers, strict=True) if answer["is_ready"]]
+
+    def admin(self, name: str) -> AdminClient | None:
+        """See `Neighbours`."""
+        settings = self._last.get(name) or self._ask(name)["settings"]
+        if not settings:
+            return None
+        transport = HostTransport(self._hosts[name], self._owner(name))
+        return admin_client(settings, f"http://{name}", transport)
+
+    def host_problem(self, name: str) -> str:
+        """See `Neighbours`."""
+        error = self._errors.get(name)
+        if not isinstance(error, HostUnreachable):
+            return "" if error is None else f"{error}."
+        return f"{error}. {how_to_replace(self._hosts[name])}"
+
+    @contextmanager
+    def region_lock(self) -> Iterator[None]:
+        """See `Neighbours`."""
+        with self._turns.take((self._stack, self._region)):
+            failed = self._turns.stopped.get(self._stack)
+            if failed is not None:
+                raise SubstrateError(
+                    f"node {self._region}/{self._own} goes on as it was: {failed} couldn't be "
+                    "changed. Fix that, and run `up` again."
+                )
+            yield
+
+    def deployment_lock(self) -> AbstractContextManager[None]:
+        """See `Neighbours`."""
+        return self.region_lock()
+
+    def stop_turns(self) -> None:
+        """Deny a turn to all further nodes of the stack, because this node has failed."""
+        self._turns.stopped[self._stack] = f"{self._region}/{self._own}"
+
+    def _owner(self, name: str) -> messages.Owner:
+        return {"stack": self._stack, "region": self._region, "node": name}
+
+    def _ask(self, name: str) -> messages.NodeSettings:
+        found: messages.NodeSettings = {"settings": {}, "is_ready": False, "sealing_key": None}
+        self._errors.pop(name, None)
+        if name in self._hosts:
+            request = messages.OwnerRequest(owner=self._owner(name))
+            try:
+                found = call(self._hosts[name], messages.SETTINGS, request)
+            except SubstrateError as error:
+                self._errors[name] = error
+        self._last[name] = found["settings"]
+        return found
+
+
+def how_to_replace(host: Host) -> str:
+    """The sentence that says how to proceed without a host."""
+    return (
+        "Switch the host on. If it will not return, give its node another `host` or remove the "
+        f"node, and run `up` with {LOST_HOSTS}={host.name} in the environment."
+    )

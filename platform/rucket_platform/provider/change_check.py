@@ -1,0 +1,97 @@
+"""The two resources that enclose a deployment, so that a refusal comes before any change.
+
+Every resource of a deployment waits for its `ChangeCheck`, whose inputs are the layouts of the
+regions. The engine passes the previous and the new inputs to the provider's `Check`.
+
+The `RemovalGuard` depends on the outermost resources. If the program drops the whole deployment,
+the engine therefore deletes the guard first, and the guard refuses.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from rucket_platform.errors import ResourceRefused
+from rucket_platform.provider.data_guard import how_to_give_up
+from rucket_platform.provider.engine_operation import is_destroying
+from rucket_platform.provider.region_layout import RegionLayout
+from rucket_platform.provider.region_leaving import lost_regions
+from rucket_platform.provider.resource_kind import Effect, Found, changed
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rucket_platform.provider.properties import Properties
+
+
+class _RecordKind:
+    """A resource that exists only in the stack's state."""
+
+    secrets: frozenset[str] = frozenset()
+    desired: Mapping[str, Any] = {}
+
+    def check(self, inputs: Properties) -> dict[str, str]:
+        """The topology has validated the inputs."""
+        del inputs
+        return {}
+
+    def preview(self, state: Properties, inputs: Properties) -> Properties:
+        """Predict the state, which equals the inputs."""
+        del state
+        return dict(inputs)
+
+    def create(self, inputs: Properties) -> tuple[str, Properties]:
+        """Record the inputs."""
+        return "record", dict(inputs)
+
+    def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
+        """Return what is recorded."""
+        del resource_id
+        return Found(state, inputs) if state else None
+
+    def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
+        """Record the new inputs."""
+        del resource_id, state
+        return dict(inputs)
+
+
+class ChangeCheckKind(_RecordKind):
+    """`rucket:platform:ChangeCheck`. Each element of `layouts` is a `RegionLayout`."""
+
+    token = "rucket:platform:ChangeCheck"
+    inputs: Mapping[str, bool] = {"layouts": True}
+
+    def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
+        """Report no change. The engine records new inputs even then."""
+        del state, inputs
+        return {}
+
+    def delete(self, resource_id: str, state: Properties) -> None:
+        """Nothing exists outside the state."""
+
+
+class RemovalGuardKind(_RecordKind):
+    """`rucket:platform:RemovalGuard`. `regions` holds the names of the deployment's regions."""
+
+    token = "rucket:platform:RemovalGuard"
+    inputs: Mapping[str, bool] = {"regions": True}
+
+    def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
+        """Follow the names of the regions."""
+        return dict.fromkeys(changed(("regions",), state, inputs), Effect.UPDATE)
+
+    def delete(self, resource_id: str, state: Properties) -> None:
+        """Refuse, unless the stack is being destroyed or the operator has named all regions."""
+        del resource_id
+        unnamed = sorted(set(state["regions"]) - lost_regions())
+        if unnamed and not is_destroying():
+            raise ResourceRefused(
+                f"The program no longer declares the deployment of {', '.join(unnamed)}, so `up` "
+                "would remove all of its nodes. No data was removed. Restore the deployment under "
+                f"its previous name, or run `pulumi destroy`. {how_to_give_up(unnamed)}"
+            )
+
+
+def layouts_of(inputs: Properties) -> list[RegionLayout]:
+    """Read the inputs of a `ChangeCheck`. They are empty before its creation."""
+    return [RegionLayout(**layout) for layout in inputs.get("layouts", ())]

@@ -1,0 +1,217 @@
+"""What changing each field of the stack file does to a running deployment.
+
+The provider follows this table. `data_guard.py` checks every refused row and quotes its text, and
+the node resources restart for the properties of the rolling rows. The manual shows the table:
+`python -m rucket_platform.provider.change_classes` prints it.
+"""
+
+from __future__ import annotations
+
+import sys
+from dataclasses import dataclass
+from enum import StrEnum
+
+from rucket_platform.topology import BUCKET_SETTINGS
+
+
+class ChangeClass(StrEnum):
+    """How a change is applied."""
+
+    IN_PLACE = "in place"
+    ROLLING = "rolling"
+    REFUSED = "refused"
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """One row of the table. A field has several rows if its class depends on the circumstances.
+
+    Attributes:
+        fields: Paths in the stack file, such as `regions[].name`.
+        text: What happens, or why the change is refused and what to do instead.
+        properties: The inputs of a node resource that these fields set.
+    """
+
+    fields: tuple[str, ...]
+    kind: ChangeClass
+    text: str
+    properties: tuple[str, ...] = ()
+
+
+def _below(parent: str, *names: str) -> tuple[str, ...]:
+    return tuple(f"{parent}.{name}" for name in names)
+
+
+_REGION, _NODE = "regions[]", "regions[].nodes[]"
+_DEVICE, _PODS = f"{_NODE}.devices[]", f"{_REGION}.kubernetes"
+_IN_PLACE, _ROLLING, _REFUSED = ChangeClass.IN_PLACE, ChangeClass.ROLLING, ChangeClass.REFUSED
+
+REGION_REMOVAL = Change(
+    (f"{_REGION}.name",),
+    _REFUSED,
+    "Removing or renaming a region removes its nodes, and no other region has a replica of its "
+    "data. Replicate the region or copy its objects first.",
+)
+S3_REGION = Change(
+    (f"{_REGION}.s3_region",),
+    _REFUSED,
+    "Buckets, objects and replicating regions record this name, so it cannot change once the "
+    "region has a bucket or replicates. Add a region with the new name, and copy or replicate the "
+    "data to it.",
+)
+SUBSTRATE = Change(
+    ("substrate",),
+    _REFUSED,
+    "Data does not move between this machine, hosts and Kubernetes, or to another state "
+    "directory. Deploy a new region, and copy the objects to it.",
+)
+KUBERNETES_PLACE = Change(
+    _below(_PODS, "namespace", "context", "values"),
+    _REFUSED,
+    "Another namespace, Kubernetes cluster, `fullnameOverride` or `persistence.existingClaim` "
+    "gives the pods other volumes. Deploy a new region, and replicate the data to it.",
+)
+MEMBERSHIP = Change(
+    (f"{_NODE}.name", f"{_PODS}.replicas"),
+    _REFUSED,
+    "In each change, a region keeps three of its nodes at least, or the only node that it had. Add "
+    "the new nodes first, and remove the old nodes with a second `up`.",
+)
+HOST_MOVE = Change(
+    (f"{_NODE}.host", *_below("hosts[]", "name", "address", "port")),
+    _REFUSED,
+    "A node's data stays on its machine. Only a minority of a cluster can move to empty machines "
+    "at once, and a node changes its `host` only if `RUCKET_LOST_HOSTS` names the old one. "
+    "Otherwise, add a node on the new host and then remove the old node.",
+)
+SINGLE_DATA_DIRECTORY = Change(
+    (f"{_DEVICE}.path",),
+    _REFUSED,
+    "The first device of a single server holds the only copy of its data. Run `down` with "
+    "`data: keep`, move the directory yourself, change `devices`, and run `up`.",
+)
+BUCKET_MOVE = Change(
+    (f"{_REGION}.buckets[].name",),
+    _REFUSED,
+    "Moving the declaration of a `force_destroy` bucket to another replicating region would empty "
+    "the bucket everywhere. Declare it in both regions, run `up`, and then remove the old entry.",
+)
+
+CHANGES = (
+    Change(
+        ("data", "start_timeout_s"),
+        _IN_PLACE,
+        "Nothing restarts. A new `data` applies to later removals.",
+        ("data", "start_timeout_s"),
+    ),
+    Change(
+        (
+            *_below("hosts[]", "user", "jump_host", "host_key", "runtime"),
+            f"{_DEVICE}.allow_root_disk",
+            f"{_PODS}.endpoint",
+        ),
+        _IN_PLACE,
+        "These fields change how `up` reaches and checks the nodes.",
+        ("hosts", "root_disk_paths"),
+    ),
+    Change(
+        (
+            *_below("endpoint", "port", "hosts"),
+            *_below("monitoring", "port", "grafana_port", "retention", "host", "alertmanagers"),
+        ),
+        _IN_PLACE,
+        "The load balancer or Prometheus restarts. Recorded metrics do not move to a new host.",
+    ),
+    Change(
+        _below(f"{_REGION}.buckets[]", "name", "force_destroy", *BUCKET_SETTINGS),
+        _IN_PLACE,
+        "Buckets are created, configured and deleted. A removed or renamed bucket that holds "
+        "objects is deleted only if an earlier `up` applied `force_destroy: true` to it.",
+    ),
+    Change(
+        _below(f"{_REGION}.users[]", "name", "display_name", "email", "access_keys", "policy"),
+        _IN_PLACE,
+        "Users and keys are created, changed and deleted. A user who owns buckets is not deleted.",
+    ),
+    Change(
+        (
+            *("settings", f"{_REGION}.settings", f"{_NODE}.settings", "bind", "image"),
+            *_below(_NODE, "port", "metrics_port", "geo_port"),
+            *_below(f"{_REGION}.credentials", "access_key_id", "secret_access_key"),
+            *_below(_DEVICE, "weight", "storage_classes", "draining"),
+            *("hosts[].location", *_below(_PODS, "values", "region_address")),
+        ),
+        _ROLLING,
+        "The nodes restart one at a time with their data.",
+        (
+            *("sections", "bind", "port", "metrics_port", "access_key_id", "secret_access_key"),
+            *("image", "command", "release"),
+        ),
+    ),
+    Change(
+        ("substrate",),
+        _ROLLING,
+        "Between `processes` and `containers`, the nodes restart one at a time with their data.",
+    ),
+    Change(
+        _below("tls", "names", "certificate", "key", "authority"),
+        _ROLLING,
+        "Nodes load a new certificate without a restart. Turning TLS on or off restarts them.",
+    ),
+    Change(
+        (f"{_NODE}.cluster_port", *_below("hosts[]", "address", "private_address", "port")),
+        _ROLLING,
+        "The nodes keep their data. If the addresses at which they reach each other change, they "
+        "restart together and the region is unavailable for a few seconds.",
+    ),
+    Change(
+        (f"{_DEVICE}.path",),
+        _ROLLING,
+        "One node at a time changes its disks, and `up` waits for full redundancy after each.",
+        ("data_dir",),
+    ),
+    Change(
+        (f"{_NODE}.name", f"{_PODS}.replicas"),
+        _ROLLING,
+        "A new node is backfilled. A removed node is drained before it stops.",
+    ),
+    Change(
+        ("replicate", f"{_REGION}.name"),
+        _ROLLING,
+        "Replicating regions restart when one is added or removed. A removed region stops only "
+        "after the remaining regions have all of its data.",
+    ),
+    Change(
+        (f"{_REGION}.s3_region",),
+        _ROLLING,
+        "A region that has no buckets and does not replicate restarts with the new name.",
+        ("s3_region",),
+    ),
+    REGION_REMOVAL,
+    S3_REGION,
+    SUBSTRATE,
+    KUBERNETES_PLACE,
+    MEMBERSHIP,
+    HOST_MOVE,
+    SINGLE_DATA_DIRECTORY,
+    BUCKET_MOVE,
+)
+
+
+def node_properties(kind: ChangeClass, *, without: tuple[str, ...]) -> tuple[str, ...]:
+    """The inputs of a node resource in a class, except those that the resource does not have."""
+    names = (name for change in CHANGES if change.kind is kind for name in change.properties)
+    return tuple(name for name in names if name not in without)
+
+
+def as_markdown() -> str:
+    """Render the table for the manual."""
+    rows = [
+        f"| {', '.join(f'`{path}`' for path in change.fields)} | {change.kind} | {change.text} |"
+        for change in CHANGES
+    ]
+    return "\n".join(["| fields | class | effect |", "|---|---|---|", *rows, ""])
+
+
+if __name__ == "__main__":
+    sys.stdout.write(as_markdown())

@@ -1,0 +1,211 @@
+"""Refuses the changes that would remove the last copy of a region's data.
+
+The guard is consulted three times. `ChangeCheck` consults it for the whole deployment before any
+resource changes. Each node and Helm release consults it again before it changes and before it is
+deleted, which covers state that has no `ChangeCheck` yet.
+
+A recorded layout only says where to look. The guard refuses a change only if the nodes confirm
+that it affects them, so the operator can always undo an edit whose deployment failed.
+"""
+
+from __future__ import annotations
+
+import shlex
+import threading
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from rucket_platform.errors import ResourceRefused
+from rucket_platform.hosts.neighbours import LOST_HOSTS
+from rucket_platform.invocation import command
+from rucket_platform.provider import change_classes as rows
+from rucket_platform.provider.engine_operation import is_destroying
+from rucket_platform.provider.host_properties import lost_hosts
+from rucket_platform.provider.properties import is_unknown
+from rucket_platform.provider.region_layout import DeployedRegion
+from rucket_platform.provider.region_leaving import LOST_REGIONS, lost_regions
+from rucket_platform.topology import MEMBER_COUNT_MIN
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Sequence
+
+    from rucket_platform.provider.change_classes import Change
+    from rucket_platform.provider.region_layout import RegionLayout
+    from rucket_platform.substrates.helm_releases import HelmReleases
+
+
+_MACHINE = ("name", "address", "port")
+
+
+class DataGuard:
+    """Judges the changes of one engine run. Its checks raise ResourceRefused."""
+
+    def __init__(self, releases: HelmReleases) -> None:
+        self._releases = releases
+        self._lock = threading.Lock()
+        self._declared: dict[str, RegionLayout] = {}
+        # Remembered, because a region can no longer be asked once its first nodes have stopped.
+        self._empty: set[str] = set()
+
+    def may_start_empty(self, region: str) -> bool:
+        """Whether the operator has named the region, or this run has found it without data."""
+        return region in lost_regions() or region in self._empty
+
+    def check_deployment(
+        self, before: Sequence[RegionLayout], after: Sequence[RegionLayout]
+    ) -> None:
+        """Check every region, and report all refusals together."""
+        declared = {region.name: region for region in after}
+        self._declared |= declared
+        staying = [declared[old.name] for old in before if old.name in declared]
+        refusals = []
+        for old in before:
+            found = DeployedRegion(old, self._releases)
+            try:
+                if old.name in declared:
+                    self._check_region(old, declared[old.name], found)
+                    _check_membership(old, declared[old.name], found)
+                    _check_buckets(old, declared[old.name], after)
+                else:
+                    self._check_removal(old, staying, found)
+            except ResourceRefused as error:
+                refusals.append(str(error))
+        if refusals:
+            raise ResourceRefused("\n".join([*refusals, "Nothing was changed."]))
+
+    def check_resource(self, old: RegionLayout, new: RegionLayout) -> None:
+        """Check the change of a node or a Helm release."""
+        self._check_region(old, new, DeployedRegion(old, self._releases, was_deployed=True))
+
+    def check_deletion(self, region: RegionLayout, node: str | None) -> None:
+        """Check the deletion of a node, or of the region's Helm release if `node` is None."""
+        if is_destroying():
+            return
+        found = DeployedRegion(region, self._releases, was_deployed=True)
+        declared = self._declared.get(region.name)
+        if node is not None and declared is not None and node not in declared.nodes:
+            # The node is drained before it stops, if the declared nodes have taken over.
+            if DeployedRegion(declared, self._releases).continues_without(node):
+                return
+            self._require_expendable(region, found, rows.MEMBERSHIP)
+        else:
+            self._check_removal(region, list(self._declared.values()), found)
+
+    def _check_region(self, old: RegionLayout, new: RegionLayout, found: DeployedRegion) -> None:
+        if old.name != new.name:
+            self._require_expendable(old, found, rows.REGION_REMOVAL)
+        elif old.directory != new.directory or (old.hosts is None) != (new.hosts is None):
+            self._require_expendable(old, found, rows.SUBSTRATE)
+        elif self._has_other_volumes(old, new, found):
+            self._require_expendable(old, found, rows.KUBERNETES_PLACE)
+        else:
+            self._check_s3_region(old, new, found)
+            self._check_hosts(old, new, found)
+            self._check_data_directory(old, new, found)
+
+    def _check_removal(
+        self, old: RegionLayout, staying: Iterable[RegionLayout], found: DeployedRegion
+    ) -> None:
+        heirs = [one for one in staying if one.replicas and one.s3_region in old.replicas]
+        # The shared secrets of replicating regions wait for the handover before any node changes.
+        if heirs and old.name not in self._declared and not found.has_never_joined:
+            return
+        advice = ""
+        if old.replicas and not heirs:
+            advice = (
+                "To hand its data over, leave `replicate: true` and one of the other regions in "
+                "the stack file."
+            )
+        self._require_expendable(old, found, rows.REGION_REMOVAL, advice)
+
+    def _has_other_volumes(
+        self, old: RegionLayout, new: RegionLayout, found: DeployedRegion
+    ) -> bool:
+        if (old.namespace, old.volumes) != (new.namespace, new.volumes):
+            return True
+        if old.context == new.context or not found.exists:
+            return False
+        return not self._releases.is_also_in(old.release, new.context)
+
+    def _check_s3_region(self, old: RegionLayout, new: RegionLayout, found: DeployedRegion) -> None:
+        if old.s3_region == new.s3_region or found.has_s3_region(new.s3_region):
+            return
+        if (old.replicas and found.exists) or self._holds_data(old, found):
+            raise _refusal(old, rows.S3_REGION, f"Restore `s3_region: {old.s3_region}`.")
+
+    def _check_hosts(self, old: RegionLayout, new: RegionLayout, found: DeployedRegion) -> None:
+        before, after = old.hosts or {}, new.hosts or {}
+        moved = [
+            node
+            for node in sorted(before.keys() & after.keys())
+            if not is_unknown([before[node], after[node]])
+            and any(before[node].get(key) != after[node].get(key) for key in _MACHINE)
+        ]
+        if not moved:
+            return
+        # The same machine under another address still has the node.
+        arrived = DeployedRegion(replace(new, nodes=moved), self._releases).settings
+        empty = [node for node in moved if node not in arrived]
+        if 2 * len(empty) >= len(before):
+            self._require_expendable(old, found, rows.HOST_MOVE)
+        for node in empty:
+            host = before[node]["name"]
+            if host not in (after[node]["name"], *lost_hosts()) and found.exists:
+                advice = (
+                    f"Node {node} has its data on host {host}. If that host will not return, "
+                    f"name it: {LOST_HOSTS}={host} {command('up')}"
+                )
+                raise _refusal(old, rows.HOST_MOVE, advice)
+
+    def _check_data_directory(
+        self, old: RegionLayout, new: RegionLayout, found: DeployedRegion
+    ) -> None:
+        for node in old.nodes if len(old.nodes) == 1 else ():
+            path = new.data_dirs.get(node)
+            if path not in (None, old.data_dirs[node]) and not found.has_data_dir(node, str(path)):
+                self._require_expendable(old, found, rows.SINGLE_DATA_DIRECTORY)
+
+    def _require_expendable(
+        self, region: RegionLayout, found: DeployedRegion, row: Change, advice: str = ""
+    ) -> None:
+        if region.name not in lost_regions() and self._holds_data(region, found):
+            raise _refusal(region, row, f"{advice} {how_to_give_up([region.name])}".strip())
+
+    def _holds_data(self, region: RegionLayout, found: DeployedRegion) -> bool:
+        with self._lock:
+            if region.name in self._empty:
+                return False
+            # A place where nothing exists says nothing about the region's data elsewhere.
+            if found.exists and not found.holds_data:
+                self._empty.add(region.name)
+            return found.holds_data
+
+
+def how_to_give_up(regions: Collection[str]) -> str:
+    """The sentence that says how the operator names regions."""
+    names = shlex.quote(" ".join(sorted({*regions, *lost_regions()})))
+    return f"To give up the data, run `up` with {LOST_REGIONS}={names} in the environment."
+
+
+def _check_membership(old: RegionLayout, new: RegionLayout, found: DeployedRegion) -> None:
+    after = set(new.nodes)
+    if not after or not old.nodes or set(old.nodes) == after or not found.exists:
+        return
+    before = found.members
+    if before <= after or len(before & after) >= MEMBER_COUNT_MIN:
+        return
+    if before & after:
+        raise _refusal(old, rows.MEMBERSHIP, f"Its nodes are {', '.join(sorted(before))}.")
+    if old.name not in lost_regions():
+        raise _refusal(old, rows.MEMBERSHIP, how_to_give_up([old.name]))
+
+
+def _check_buckets(old: RegionLayout, new: RegionLayout, regions: Sequence[RegionLayout]) -> None:
+    elsewhere = {name for region in regions if region.replicas for name in region.buckets}
+    for name, is_deleted in old.buckets.items():
+        if is_deleted and name not in new.buckets and name in elsewhere:
+            raise _refusal(old, rows.BUCKET_MOVE, f"The bucket is {name}.")
+
+
+def _refusal(region: RegionLayout, row: Change, advice: str) -> ResourceRefused:
+    return ResourceRefused(f"The change of region {region.name} is refused. {row.text} {advice}")

@@ -1,0 +1,306 @@
+"""Changes the disks of a node without losing data.
+
+| change                         | procedure                                                     |
+|--------------------------------|---------------------------------------------------------------|
+| a blob device is added         | A rolling restart.                                            |
+| a blob device is removed       | The node drains it to its other devices, and restarts again.  |
+| the data directory is replaced | The node starts empty, and the cluster backfills it.          |
+
+Each step is derived from the node's current `rucket.toml` and the content of its directories, so an
+interrupted change continues where it stopped.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from dataclasses import dataclass, replace
+from pathlib import PurePosixPath
+from typing import TYPE_CHECKING, Any, Protocol
+
+from rucket_platform.errors import AdminApiError, ServerUnreachable, SubstrateError
+from rucket_platform.settings_file.cluster_section import member_addresses
+from rucket_platform.substrates.cluster_checks import RedundancyWatch
+from rucket_platform.substrates.data_directories import EMPTY, RETIRED, UNREADABLE, USED
+from rucket_platform.substrates.obstacles import Obstacle, wait_until_clear, when_clear
+from rucket_platform.substrates.turns import is_down
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from rucket_platform.clients.admin import DeviceRecord
+    from rucket_platform.substrates.neighbours import Neighbours
+    from rucket_platform.substrates.substrate import NodePlan
+
+MOVE_BY_HAND = (
+    "To move a single server's data, run `down` with `data: keep`, move the directory yourself, "
+    "change `devices`, and run `up`."
+)
+
+
+class NodeDisks(Protocol):
+    """One node and its directories. See `data_directories` for the last three methods."""
+
+    def is_running(self) -> bool:
+        """Whether the server is running, ready or not."""
+
+    def stop(self) -> None:
+        """Stop the server, and keep its settings and data."""
+
+    def run(self, plan: NodePlan) -> None:
+        """Start the server with `plan`, or restart it in its turn."""
+
+    def contents(self, paths: Sequence[str]) -> dict[str, str]:
+        """Classify each directory."""
+
+    def retire(self, paths: Sequence[str]) -> None:
+        """Mark the directories as no longer needed."""
+
+    def erase(self, paths: Sequence[str], keep: Sequence[str]) -> None:
+        """Empty the directories that are retired and contain none of `keep`."""
+
+
+@dataclass(frozen=True, slots=True)
+class DiskLayout:
+    """Where a node stores data.
+
+    Attributes:
+        devices: The tables of `storage.devices`. Empty if all blobs are in the data directory.
+    """
+
+    data_dir: str
+    devices: tuple[Mapping[str, Any], ...] = ()
+
+    @classmethod
+    def of(cls, data_dir: str, sections: Mapping[str, Any]) -> DiskLayout:
+        """Read the layout from a node's settings."""
+        devices = sections.get("storage", {}).get("devices", ())
+        return cls(posixpath.normpath(data_dir), tuple(devices))
+
+    @property
+    def blob_devices(self) -> dict[str, Mapping[str, Any]]:
+        """The devices by their paths, including the implicit one in the data directory."""
+        tables = self.devices or ({"path": posixpath.join(self.data_dir, "blobs")},)
+        return {posixpath.normpath(table["path"]): table for table in tables}
+
+    @property
+    def directories(self) -> tuple[str, ...]:
+        """The data directory and the devices outside it."""
+        inside = PurePosixPath(self.data_dir)
+        outside = (one for one in self.blob_devices if inside not in PurePosixPath(one).parents)
+        return (self.data_dir, *outside)
+
+
+def change_disks(plan: NodePlan, disks: NodeDisks, neighbours: Neighbours) -> None:
+    """Move the node's data so that it can run with the planned disks.
+
+    Raises:
+        SubstrateError: The change would put data at risk. The node keeps its data.
+    """
+    settings = neighbours.settings(plan.name)
+    data_dir = settings.get("storage", {}).get("data_dir")
+    if data_dir is None:
+        return
+    present = DiskLayout.of(data_dir, settings)
+    if present.directories != _layout(plan).directories:
+        _DiskChange(plan, present, list(member_addresses(settings)), disks, neighbours).run()
+
+
+def finish_disk_change(plan: NodePlan, disks: NodeDisks, neighbours: Neighbours) -> None:
+    """Wait for full redundancy, and then release the directories that the node has left.
+
+    Raises:
+        SubstrateError: Repair has stopped making progress.
+    """
+    planned = _layout(plan).directories
+    left = [path for path in plan.former_directories if path not in planned]
+    if not left:
+        return
+    members = list(member_addresses(plan.settings.sections))
+    if members:
+        _wait_for_backfill(plan, members, neighbours)
+    try:
+        for device in _devices(plan, neighbours):
+            if device.state == "lost" and posixpath.normpath(device.path) in left:
+                admin = neighbours.admin(plan.name)
+                if admin is not None:
+                    admin.forget_device(device.number)
+    except (AdminApiError, ServerUnreachable) as error:
+        raise SubstrateError(
+            f"Node {plan.region}/{plan.name} runs on its new disks, but its old devices could not "
+            f"be checked: {error}. Run `up` again."
+        ) from error
+    if plan.deletes_data:
+        disks.erase(left, keep=planned)
+
+
+class _DiskChange:
+    def __init__(
+        self,
+        plan: NodePlan,
+        present: DiskLayout,
+        members: list[str],
+        disks: NodeDisks,
+        neighbours: Neighbours,
+    ) -> None:
+        self._plan, self._present, self._planned = plan, present, _layout(plan)
+        self._members, self._disks, self._neighbours = members, disks, neighbours
+        self._added = [one for one in self._planned.directories if one not in present.directories]
+        self._removed = [one for one in present.directories if one not in self._planned.directories]
+        self._contents = disks.contents([*present.directories, *self._added])
+
+    def run(self) -> None:
+        if self._was_moved_by_hand():
+            return
+        self._require_usable_directories()
+        if self._planned.data_dir == self._present.data_dir:
+            self._disks.erase(self._added, keep=self._present.directories)
+            self._drain()
+        elif self._members and not self._is_given_up():
+            self._rebuild()
+        elif not self._plan.may_start_empty:
+            raise self._refusal(
+                f"It is a single server, so {self._present.data_dir} holds the only copy of its "
+                f"data. {MOVE_BY_HAND} To start empty, set RUCKET_LOST_REGIONS={self._plan.region}."
+            )
+
+    def _was_moved_by_hand(self) -> bool:
+        """Whether the operator has stopped the node and filled all of its new directories."""
+        is_filled = all(self._contents[path] == USED for path in self._added)
+        is_complete = len(self._added) >= len(self._removed) > 0
+        return is_filled and is_complete and not self._disks.is_running()
+
+    def _is_given_up(self) -> bool:
+        return self._plan.may_start_empty and is_down(self._neighbours, self._members)
+
+    def _require_usable_directories(self) -> None:
+        for path in self._added:
+            for other in self._present.directories:
+                new, old = PurePosixPath(path), PurePosixPath(other)
+                if new in old.parents or old in new.parents:
+                    raise self._refusal(
+                        f"The new directory {path} overlaps {other}, which is in use. Choose a "
+                        "separate directory."
+                    )
+            if self._contents[path] not in (EMPTY, RETIRED):
+                problem = "cannot be read" if self._contents[path] == UNREADABLE else "is not empty"
+                raise self._refusal(f"The new directory {path} {problem}. Choose an empty one.")
+
+    def _drain(self) -> None:
+        readable = [path for path in self._removed if self._contents[path] in (USED, RETIRED)]
+        lost = [path for path in self._removed if path not in readable]
+        if lost and not self._members and not self._plan.may_start_empty:
+            self._require_forgotten(lost)
+        if not readable:
+            return
+        tables = self._present.blob_devices
+        draining = [{**tables[path], "draining": True} for path in readable]
+        devices = (*self._planned.blob_devices.values(), *draining)
+        self._disks.run(_with_layout(self._plan, replace(self._planned, devices=devices)))
+        wait_until_clear(
+            lambda: self._obstacle_to_removing(readable),
+            title=f"Draining a disk of {self._plan.name}",
+            patience_s=self._plan.start_timeout_s,
+            refuse=self._refusal,
+        )
+        self._disks.run(self._plan)
+        self._disks.retire(readable)
+
+    def _require_forgotten(self, lost: Sequence[str]) -> None:
+        try:
+            known = {posixpath.normpath(one.path) for one in _devices(self._plan, self._neighbours)}
+        except (AdminApiError, ServerUnreachable):
+            known = set(lost)
+        for path in known.intersection(lost):
+            raise self._refusal(
+                f"The device {path} cannot be read, and a single server has no other copy of its "
+                f"blobs. Mount it, or give it up with `rucket admin device forget {path} --yes`."
+            )
+
+    def _obstacle_to_removing(self, paths: Sequence[str]) -> Obstacle | None:
+        try:
+            devices = _devices(self._plan, self._neighbours)
+        except (AdminApiError, ServerUnreachable) as error:
+            return Obstacle(f"The node does not report its devices: {error}.")
+        waiting = [
+            one
+            for one in devices
+            if posixpath.normpath(one.path) in paths and one.state != "drained"
+        ]
+        if not waiting:
+            return None
+        states = ", ".join(f"{one.path} ({one.state})" for one in waiting)
+        return Obstacle(
+            f"Blobs remain on {states}. The node's log names any blobs that it cannot move.",
+            sum(one.used_bytes for one in waiting),
+        )
+
+    def _rebuild(self) -> None:
+        plan, disks = self._plan, self._disks
+        find = RedundancyWatch(plan.name, self._members, self._neighbours).obstacle_to_erasing
+        title = f"Waiting to rebuild {plan.name}"
+        with when_clear(
+            find,
+            title=title,
+            patience_s=plan.start_timeout_s,
+            refuse=self._refusal,
+            lock=self._neighbours.region_lock,
+        ):
+            was_running = disks.is_running()
+            disks.stop()
+            try:
+                # The node may have acknowledged writes between the first check and its stop.
+                wait_until_clear(
+                    find, title=title, patience_s=plan.start_timeout_s, refuse=self._refusal
+                )
+            except SubstrateError:
+                if was_running:
+                    disks.run(_with_layout(plan, self._present))
+                raise
+            disks.retire(self._present.directories)
+            # A device belongs to its data directory, so the devices that stay start empty too.
+            disks.erase(self._planned.directories, keep=self._removed)
+            disks.run(plan)
+            _wait_for_backfill(plan, self._members, self._neighbours)
+
+    def _refusal(self, reason: str) -> SubstrateError:
+        return SubstrateError(
+            f"The disk change of node {self._plan.region}/{self._plan.name} has stopped, and the "
+            f"node keeps its data. {reason} Then run `up` again, or restore `devices`."
+        )
+
+
+def _wait_for_backfill(plan: NodePlan, members: Sequence[str], neighbours: Neighbours) -> None:
+    def refuse(reason: str) -> SubstrateError:
+        return SubstrateError(
+            f"Node {plan.region}/{plan.name} runs on its new disks, but the cluster has not "
+            f"regained full redundancy. {reason} Run `up` again to continue."
+        )
+
+    wait_until_clear(
+        RedundancyWatch(plan.name, members, neighbours).obstacle_to_finishing,
+        title=f"Backfilling {plan.name}",
+        patience_s=plan.start_timeout_s,
+        refuse=refuse,
+    )
+
+
+def _devices(plan: NodePlan, neighbours: Neighbours) -> tuple[DeviceRecord, ...]:
+    admin = neighbours.admin(plan.name)
+    if admin is None:
+        raise ServerUnreachable("its settings cannot be read")
+    return admin.devices()
+
+
+def _layout(plan: NodePlan) -> DiskLayout:
+    return DiskLayout.of(plan.settings.data_dir, plan.settings.sections)
+
+
+def _with_layout(plan: NodePlan, layout: DiskLayout) -> NodePlan:
+    sections = dict(plan.settings.sections)
+    storage = {key: value for key, value in sections.get("storage", {}).items() if key != "devices"}
+    if layout.devices:
+        storage["devices"] = [dict(table) for table in layout.devices]
+    sections["storage"] = storage
+    return replace(
+        plan, settings=replace(plan.settings, data_dir=layout.data_dir, sections=sections)
+    )

@@ -1,0 +1,93 @@
+"""Waits for a cluster to allow an action, for as long as the cluster makes progress."""
+
+from __future__ import annotations
+
+import logging
+import time
+from contextlib import contextmanager, nullcontext
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+    from contextlib import AbstractContextManager
+
+    from rucket_platform.errors import PlatformError
+
+_STALLED_REPAIR_S = 600.0
+_HOST_OFF_S = 15.0
+_PAUSE_S = 0.25
+_PAUSE_S_MAX = 2.0
+
+_logger = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class Obstacle:
+    """The reason why an action has to wait.
+
+    Attributes:
+        reason: Complete sentences that also say what the operator can do.
+        backlog: The amount of background work that will remove the obstacle, or None if there is
+            no such work.
+        is_host_off: Whether a host is unreachable, which waiting is unlikely to fix.
+    """
+
+    reason: str
+    backlog: int | None = None
+    is_host_off: bool = False
+
+
+@contextmanager
+def when_clear(
+    find: Callable[[], Obstacle | None],
+    *,
+    title: str,
+    patience_s: float,
+    refuse: Callable[[str], PlatformError],
+    lock: Callable[[], AbstractContextManager[None]] = nullcontext,
+) -> Iterator[None]:
+    """Run the block once `find` reports no obstacle, holding `lock` from that check on.
+
+    The lock is released between checks, because another node's turn may remove the obstacle. Time
+    spent waiting for the lock does not count.
+
+    Args:
+        title: The start of the progress messages.
+        patience_s: How long an obstacle without background work may last. An obstacle with a
+            backlog may last as long as the backlog keeps shrinking.
+        refuse: Builds the error from the reason of the last obstacle.
+    """
+    waited_s, pause_s = 0.0, _PAUSE_S
+    smallest: int | None = None
+    while True:
+        with lock():
+            started_s = time.monotonic()
+            obstacle = find()
+            if obstacle is None:
+                yield
+                return
+        _logger.info("%s: %s", title, obstacle.reason)
+        limit_s = min(patience_s, _HOST_OFF_S) if obstacle.is_host_off else patience_s
+        if obstacle.backlog is not None:
+            limit_s = max(patience_s, _STALLED_REPAIR_S)
+            # A backlog of 0 means that the work has not been counted yet.
+            if obstacle.backlog and (smallest is None or obstacle.backlog < smallest):
+                smallest, waited_s = obstacle.backlog, 0.0
+        if waited_s >= limit_s:
+            raise refuse(obstacle.reason)
+        time.sleep(pause_s)
+        pause_s = min(pause_s * 1.5, _PAUSE_S_MAX)
+        waited_s += time.monotonic() - started_s
+
+
+def wait_until_clear(
+    find: Callable[[], Obstacle | None],
+    *,
+    title: str,
+    patience_s: float,
+    refuse: Callable[[str], PlatformError],
+) -> None:
+    """Return once `find` reports no obstacle. The arguments are those of `when_clear`."""
+    with when_clear(find, title=title, patience_s=patience_s, refuse=refuse):
+        return

@@ -16,9 +16,9 @@ def prose(text: str) -> str:
 
 
 def anchors(text: str) -> set[str]:
-    """The headings of a page, as GitHub makes anchors of them."""
+    """The explicit anchors of a page, and the anchors that GitHub creates for its headings."""
     seen: Counter[str] = Counter()
-    found = set()
+    found = set(re.findall(r'<a id="([^"]+)">', prose(text)))
     for heading in re.findall(r"^#+ +(.+?)$", prose(text), re.MULTILINE):
         words = re.sub(r"\[([^]]*)\]\([^)]*\)", r"\1", heading).lower()
         anchor = re.sub(r"[^\w\- ]", "", words).replace(" ", "-")

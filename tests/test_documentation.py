@@ -20,7 +20,7 @@ from rucket.cli.main import app
 from rucket.config.sources import _KNOWN_KEYS, load_settings
 from rucket.wire.admin.api import AdminApi
 from rucket_platform.settings_file.stack_config import read_topology
-from tests import manual_commands, metrics_page, settings_page
+from tests import manual_commands, metrics_page, reference_pages, settings_page
 from tests.markdown_text import BLOCK, anchors, prose
 from tests.unit.fakes import Node
 
@@ -144,7 +144,7 @@ def test_messages_that_pages_explain_are_said() -> None:
     """Where a table explains messages, the server says each of them in these words."""
     source = "".join(_tracked("rucket/*.py").values())
     source = re.sub(r"\"\s*\n\s*f?\"", "", source)  # a message may go over several lines
-    table = re.compile(r"^\| (?:message|in the log) \|.*?(?=\n\n|\Z)", re.MULTILINE | re.DOTALL)
+    table = re.compile(r"^\| (?:[Mm]essage|in the log) \|.*?(?=\n\n|\Z)", re.MULTILINE | re.DOTALL)
     rows = "\n".join(found for text in _PAGES.values() for found in table.findall(text))
     messages = [span for row in rows.splitlines() for span in _SPAN.findall(row.split("|")[1])]
 
@@ -214,6 +214,14 @@ def test_the_page_of_settings_is_what_the_server_obeys() -> None:
 def test_the_page_of_metrics_has_all_that_there_are() -> None:
     """Where it hasn't, `python -m tests.metrics_page` writes it anew."""
     assert metrics_page.PAGE.read_text() == metrics_page.page()
+
+
+def test_the_generated_references_are_up_to_date() -> None:
+    outdated = [
+        path.name for path, text in reference_pages.pages().items() if path.read_text() != text
+    ]
+
+    assert outdated == [], "run `python -m tests.reference_pages`"
 
 
 def test_the_page_of_the_admin_api_has_each_of_its_requests() -> None:

@@ -76,7 +76,7 @@ def test_the_page_names_what_fails_over_tls_alone() -> None:
     text = page(run, None, over_tls)
 
     assert "**D0 642 of 643, D1 739 of 740**; over TLS D0 641 of 643, D1 738 of 740." in text
-    alone = text.partition("## What isn't passed over TLS alone")[2].partition("\n## ")[0]
+    alone = text.partition("## Tests that fail only over TLS")[2].partition("\n## ")[0]
     assert alone.strip() == f"- `{other.rpartition('::')[2]}`: no trailer"
 
 

@@ -1,0 +1,116 @@
+site_name: Rucket
+site_description: An S3-compatible distributed object store
+site_dir: dist/site
+repo_url: !ENV [REPOSITORY_URL, null]
+strict: true
+exclude_docs: |
+  /examples/
+  /site_hooks.py
+  __pycache__/
+hooks:
+  - docs/site_hooks.py
+
+validation:
+  anchors: warn
+  absolute_links: warn
+  unrecognized_links: warn
+
+theme:
+  name: material
+  font: false # no requests to third parties
+  icon:
+    logo: material/pail
+  features:
+    - content.code.copy
+    - navigation.footer
+    - navigation.sections
+    - navigation.tabs
+    - search.highlight
+    - search.suggest
+  palette:
+    - media: "(prefers-color-scheme: light)"
+      scheme: default
+      toggle: { icon: material/weather-night, name: Switch to dark mode }
+    - media: "(prefers-color-scheme: dark)"
+      scheme: slate
+      toggle: { icon: material/weather-sunny, name: Switch to light mode }
+
+markdown_extensions:
+  - pymdownx.highlight
+  - pymdownx.superfences
+  - toc:
+      permalink: true
+      toc_depth: 3
+      # Produces the same anchors as GitHub.
+      slugify: !!python/object/apply:pymdownx.slugs.slugify { kwds: { case: lower } }
+
+nav:
+  - Get started:
+      - Overview: README.md
+      - tutorial.md
+      - operations/install.md
+      - clients.md
+  - Concepts:
+      - concepts.md
+      - consistency.md
+      - glossary.md
+  - Guides:
+      - Deploy:
+          - operations/cluster.md
+          - operations/regions.md
+          - operations/deploy.md
+          - operations/pulumi-program.md
+          - operations/deploy-hosts.md
+          - operations/deploy-kubernetes.md
+          - operations/deploy-aws.md
+          - operations/sizing.md
+          - operations/devices.md
+          - operations/front.md
+      - Use:
+          - buckets.md
+          - operations/permissions.md
+          - operations/encryption.md
+          - operations/bucket-replication.md
+          - operations/events.md
+          - operations/access-logs.md
+          - websites.md
+          - testcontainers.md
+      - Operate:
+          - operations/monitoring.md
+          - operations/backup.md
+          - operations/upgrades.md
+          - operations/jobs.md
+          - operations/integrity.md
+          - operations/garbage-collection.md
+          - operations/troubleshooting.md
+          - operations/disaster-recovery.md
+  - Reference:
+      - cli.md
+      - settings.md
+      - stack-file.md
+      - operations/metrics.md
+      - operations/admin-api.md
+      - s3-operations.md
+      - s3-compatibility.md
+      - performance.md
+      - releases.md
+  - Internals:
+      - Design:
+          - architecture.md
+          - consensus-and-erasure-coding.md
+          - invariants.md
+          - on_disk_format.md
+          - entities.md
+          - decisions/README.md
+      - Testing:
+          - kits.md
+          - cluster-simulator.md
+          - client-tests.md
+      - Project:
+          - CONTRIBUTING.md
+          - SECURITY.md
+          - GOVERNANCE.md
+          - CODE_OF_CONDUCT.md
+
+not_in_nav: |
+  /decisions/0*.md

@@ -1,0 +1,231 @@
+"""The descriptions in the admin API reference. Request fields come from the server's own types."""
+
+from typing import Final
+
+import msgspec
+
+from rucket.wire.admin import api, geo
+from rucket.wire.admin.policy_simulation import Simulation
+
+SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] = {
+    "Server and users": [
+        (
+            "GET /_admin/v1/info",
+            "Returns the server's version, region, node ID and start time.",
+            None,
+        ),
+        ("GET /_admin/v1/users", "Returns all `users`.", None),
+        (
+            "POST /_admin/v1/users",
+            "Creates a user. The response is the only place where the secret key appears.",
+            api._CreateUser,
+        ),
+        ("GET /_admin/v1/users/{name}", "Returns a user.", None),
+        (
+            "PATCH /_admin/v1/users/{name}",
+            "Updates the given fields and returns the user.",
+            api._UpdateUser,
+        ),
+        (
+            "DELETE /_admin/v1/users/{name}",
+            "Deletes a user. Fails with 409 `UserOwnsBuckets` if the user still owns buckets.",
+            None,
+        ),
+        ("GET /_admin/v1/users/{name}/access-keys", "Returns the user's `access_keys`.", None),
+        (
+            "POST /_admin/v1/users/{name}/access-keys",
+            ("Creates an access key. The response is the only place where the secret key appears."),
+            api._CreateAccessKey,
+        ),
+        (
+            "DELETE /_admin/v1/users/{name}/access-keys/{access_key_id}",
+            "Deletes an access key.",
+            None,
+        ),
+    ],
+    "Buckets": [
+        (
+            "GET /_admin/v1/buckets",
+            (
+                "Returns up to 500 `buckets` with their owners and sizes. To get the next page, "
+                "pass the value of `next` as the query parameter `after`."
+            ),
+            None,
+        ),
+        (
+            "PUT /_admin/v1/buckets/{name}/owner",
+            "Transfers a bucket and its objects to another user.",
+            api._GiveBucket,
+        ),
+        (
+            "POST /_admin/v1/policy/simulate",
+            (
+                "Simulates a request. Returns whether it is `allowed`, the `reason`, and the "
+                "deciding rule."
+            ),
+            Simulation,
+        ),
+        (
+            "GET /_admin/v1/replication/{bucket}",
+            "Returns the progress of the bucket's replication `targets`.",
+            None,
+        ),
+        (
+            "POST /_admin/v1/replication/{bucket}/retry",
+            (
+                "Retries rejected versions. With `all`, it also compares the versions that were "
+                "already replicated."
+            ),
+            api._TryAgain,
+        ),
+    ],
+    "Devices and jobs": [
+        (
+            "GET /_admin/v1/devices",
+            "Returns this node's `devices` with their state and free space.",
+            None,
+        ),
+        (
+            "GET /_admin/v1/devices/{number}/losses",
+            (
+                "Returns a page of the `objects` that are lost with a dead device. Use the query "
+                "parameter `after` to continue."
+            ),
+            None,
+        ),
+        (
+            "DELETE /_admin/v1/devices/{number}",
+            "Forgets a [dead device](disaster-recovery.md#replacing-a-dead-device).",
+            None,
+        ),
+        (
+            "GET /_admin/v1/jobs",
+            (
+                "Returns the [background jobs](jobs.md) of all `nodes`, and the jobs that are "
+                "`paused`."
+            ),
+            None,
+        ),
+        ("POST /_admin/v1/jobs/{name}", "Pauses or resumes a job on all nodes.", api._Switch),
+        ("POST /_admin/v1/jobs/{name}/start", "Runs a job immediately.", None),
+    ],
+    "Nodes of a cluster": [
+        (
+            "GET /_cluster/status",
+            "Returns this node's view of the cluster. It works even if there is no leader.",
+            None,
+        ),
+        (
+            "GET /_cluster/nodes",
+            (
+                "Returns all `nodes`. The field `left` has a node's remaining repair work. It is "
+                "null if unknown, and a lower bound while `is_counting` is true."
+            ),
+            None,
+        ),
+        (
+            "POST /_cluster/nodes",
+            "Adds a node and returns the share of the data that moves.",
+            api._AddNode,
+        ),
+        (
+            "DELETE /_cluster/nodes/{name}",
+            (
+                "Removes a node and returns the share of the data that moves. Accepts the query "
+                "parameters `force=true` and `dry_run=true`."
+            ),
+            None,
+        ),
+        (
+            "POST /_cluster/nodes/{name}/maintenance",
+            (
+                "Starts a [maintenance window](cluster.md#when-a-node-stays-down) and returns its "
+                "end time. A duration of 0 ends the window."
+            ),
+            api._Maintenance,
+        ),
+        (
+            "GET /_cluster/upgrade",
+            (
+                "Returns whether the upgrade is "
+                "[finalized](upgrades.md#finalizing-and-rolling-back), and any obstacles."
+            ),
+            None,
+        ),
+        ("POST /_cluster/upgrade", "Finalizes the upgrade.", None),
+        (
+            "GET /_cluster/objects",
+            (
+                "Returns the nodes that hold an object. The query parameters are `bucket`, `key` "
+                "and optionally `version_id`."
+            ),
+            None,
+        ),
+        (
+            "GET /_cluster/ok-to-stop",
+            (
+                "Checks whether the nodes in `?nodes=a,b` can be [stopped "
+                "safely](cluster.md#checking-before-you-stop-or-erase-nodes). Returns `is_safe`, "
+                "the `reasons`, and a sample of the `objects` at risk. The status is 200 in "
+                "either case."
+            ),
+            None,
+        ),
+        (
+            "GET /_cluster/safe-to-destroy",
+            (
+                "Checks whether the nodes in `?nodes=a,b` can be erased safely. Add `strict=true` "
+                "to require full redundancy. The response has the same form as for `ok-to-stop`."
+            ),
+            None,
+        ),
+        (
+            "GET /_cluster/lost-objects",
+            (
+                "Returns a page of [unreadable `objects`](disaster-recovery.md#lost-objects). To "
+                "get the next page, pass the value of `next` as the query parameter `after`."
+            ),
+            None,
+        ),
+        (
+            "GET /_cluster/rebalance",
+            "Returns whether rebalancing is paused, and the work that is `left` on each node.",
+            None,
+        ),
+        ("POST /_cluster/rebalance", "Pauses or resumes rebalancing.", api._Switch),
+    ],
+    "Regions": [
+        ("GET /_geo/status", "Returns the state of replication to each other region.", None),
+        (
+            "POST /_geo/join",
+            "Merges this region with the other regions, or previews the merge.",
+            geo._Join,
+        ),
+        (
+            "GET /_geo/conflicts",
+            (
+                "Returns the versions that lost a write conflict. Accepts the query parameters "
+                "`bucket` and `after`."
+            ),
+            None,
+        ),
+        (
+            "POST /_geo/conflicts/restore",
+            "Makes a losing version the current version.",
+            geo._Restore,
+        ),
+        (
+            "GET /_geo/buckets/{name}",
+            "Returns the bucket's [multi-region settings](regions.md#per-bucket-settings).",
+            None,
+        ),
+        (
+            "PUT /_geo/buckets/{name}",
+            (
+                "Updates the bucket's multi-region settings. The body contains any of the strings "
+                "`home_region`, `consistency` and `reads`."
+            ),
+            None,
+        ),
+    ],
+}

@@ -15,7 +15,7 @@ _TESTS: Final = Path(__file__).parent
 _PAGES: Final = sorted((_TESTS.parent / "docs" / "operations").glob("deploy*.md"))
 _COMMAND: Final = re.compile(
     r"(?:[A-Z_]+=\S+ )*"
-    r"(?:apt|aws|docker|eval|helm|journalctl|kubectl|make|podman|pulumi|python|rucket|ssh|sudo"
+    r"(?:apt|aws|docker|eval|helm|journalctl|kubectl|make|podman|pulumi|python|rucket|rucketctl|ssh|sudo"
     r"|systemctl) .*"
 )
 
@@ -30,11 +30,11 @@ EXEMPT: Final = {
     "docker pull python:3.11-slim": "takes a registry",
     "apt install prometheus": "takes a mirror of Debian",
     # AWS
-    ".venv/bin/pip install -r infra/aws/requirements.txt": "changes the tests' own environment",
-    "(cd infra/aws && pulumi plugin install)": "downloads the provider for AWS",
-    "make up STACK=aws": "takes an account of AWS; the program is tested on Pulumi's mocks",
-    "make status STACK=aws": "takes an account of AWS",
-    "make down STACK=aws": "takes an account of AWS",
+    "pip install -r requirements.txt": "installs the SDK for AWS, which is large",
+    "pulumi plugin install": "downloads the provider for AWS",
+    "rucketctl up --stack aws": "takes an account of AWS; the program is tested on Pulumi's mocks",
+    "rucketctl status --stack aws": "takes an account of AWS",
+    "rucketctl down --stack aws": "takes an account of AWS",
     "sudo resize2fs $(findmnt -no SOURCE /mnt/rucket)": "takes a volume of AWS",
 }
 """Commands that no test can type, each with the reason."""
@@ -57,12 +57,19 @@ def untyped() -> list[tuple[str, str]]:
 
     A page may leave out arguments, as in `kubectl drain`: its words count, in their order.
     """
-    typed = [command.split() for command in _typed()]
+    typed = [form.split() for command in _typed() for form in (command, _as_rucketctl(command))]
     return [
         (page, command)
         for page, command in shown()
         if command not in EXEMPT and not any(_is_among(command.split(), one) for one in typed)
     ]
+
+
+def _as_rucketctl(command: str) -> str:
+    """The `rucketctl` command that a make target runs."""
+    command = re.sub(r"\bmake (?:-s )?", "rucketctl ", command).replace('";', '" ;')
+    command = command.replace(".venv/bin/rucketctl", "rucketctl").replace("S3_USER=", "USER=")
+    return re.sub(r" (STACK|REGION|USER|TAG)=", lambda found: f" --{found[1].lower()} ", command)
 
 
 def _is_among(words: list[str], typed: list[str]) -> bool:

@@ -45,6 +45,8 @@ def test_the_wheel_has_the_files_of_the_checkout_under_two_top_level_names(termi
         shipped = terminal.type(f"rucketctl path {name}").out.strip()
         assert Path(shipped).is_relative_to(venv)
         terminal.type(f"diff -r -x __pycache__ {shipped} {REPOSITORY / original}")
+    terminal.type("rucketctl init --template aws")
+    terminal.type("rucketctl init --template hosts")
     for name in ("unit", "lock", "expectations", "thresholds"):
         terminal.type(f'test -s "$(rucketctl path {name})"')
 

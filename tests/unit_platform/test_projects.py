@@ -87,6 +87,16 @@ def test_init_adds_a_stack_but_never_overwrites_a_file(project, capsys):
         open_workspace(None)
 
 
+def test_init_says_how_an_existing_program_deploys_the_new_stack_file(tmp_path, capsys):
+    (tmp_path / "Pulumi.yaml").write_text("name: mine\nruntime: python\n")
+    (tmp_path / "__main__.py").write_text("import pulumi\n")
+
+    assert main(["init"]) == 0
+
+    assert "deploy_stack_file()" in capsys.readouterr().out
+    assert (tmp_path / "__main__.py").read_text() == "import pulumi\n"
+
+
 def test_a_name_and_a_path_select_the_same_workspace(project, monkeypatch):
     (project / "below").mkdir()
     monkeypatch.chdir(project / "below")

@@ -29,6 +29,7 @@ _TEMPLATES = {
 }
 _SCHEMA = "stack.schema.json"
 _PROGRAM = "__main__.py"
+_ENTRY_POINT = "deploy_stack_file"
 _IGNORED = (".rucket/", "__pycache__/", "dist/")
 
 
@@ -52,6 +53,12 @@ def main(arguments: list[str]) -> int:
         f"Created {', '.join(written)} in {directory}.\nReview {editable}, then run:\n"
         + "".join(f"  {step}\n" for step in steps)
     )
+    program = directory / _PROGRAM
+    if _PROGRAM not in written and not (program.is_file() and _ENTRY_POINT in _read(program)):
+        sys.stdout.write(
+            f"Your existing program must deploy the stack file. Add these lines to it:\n"
+            f"  from rucket_platform.stacks.program import {_ENTRY_POINT}\n  {_ENTRY_POINT}()\n"
+        )
     return 0
 
 

@@ -5,7 +5,7 @@ config:
   aws:skipMetadataApiCheck: "true"
   rucket:aws:
     ssh_public_key: "" # yours, as in ~/.ssh/id_ed25519.pub
-    operators: [] # networks from where `make up` works, such as 203.0.113.7/32
+    operators: [] # networks from which you deploy, such as 203.0.113.7/32
     clients: [] # networks that reach the load balancer
     on_call: [] # ARNs of users and roles that may restart the machines
     instance_type: m7g.large

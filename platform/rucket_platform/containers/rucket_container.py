@@ -79,7 +79,7 @@ class RucketContainer(DockerContainer):
     """One node. `start`, or the context, returns when it is ready; the end removes its data.
 
     Args:
-        image: The image's name; `make image` builds `rucket:latest`.
+        image: The image's name; `rucketctl image` builds `rucket:latest`.
         access_key_id: Of the root user; made up if not given.
         secret_access_key: Its secret, of 8 to 128 characters; made up if not given.
         s3_region: What clients sign for.

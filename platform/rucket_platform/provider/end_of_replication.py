@@ -8,6 +8,7 @@ from __future__ import annotations
 import shlex
 from typing import TYPE_CHECKING
 
+from rucket_platform.invocation import command
 from rucket_platform.provider.region_leaving import LOST_REGIONS, lost_regions
 
 if TYPE_CHECKING:
@@ -44,5 +45,5 @@ def require_copies(before: Properties, inputs: Properties) -> dict[str, str]:
         "": f"without `replicate` nothing would wait until the others have what is in "
         f"{', '.join(leaving)}: leave `replicate: true` in the stack file, run `up`, and take it "
         f"out then. Or give up what would be lost: "
-        f"{LOST_REGIONS}={shlex.quote(' '.join(leaving))} make up"
+        f"{LOST_REGIONS}={shlex.quote(' '.join(leaving))} {command('up')}"
     }

@@ -25,6 +25,7 @@ from requests import RequestException
 from rucket_platform.clients.container_engine import connect_engine
 from rucket_platform.clients.health import Health, probe
 from rucket_platform.errors import NodeStartFailed, SubstrateError, WaitTimeout
+from rucket_platform.invocation import command as user_command
 from rucket_platform.settings_file.cluster_section import member_addresses
 from rucket_platform.settings_file.geo_section import GEO
 from rucket_platform.settings_file.proxy_networks import PROXY_NETWORKS, SERVER
@@ -179,7 +180,7 @@ def _status(
 def _is_of_plan(engine: DockerClient, container: Container | None, plan: NodePlan) -> bool:
     """Tell whether the container is the recorded one, of the planned image and settings.
 
-    A name that means another image by now is a new plan: `make image`, then `up`, upgrades. One
+    A name that means another image by now is a new plan: `rucketctl image` and `up` upgrade. One
     that the engine has forgotten says nothing against the container that runs.
     """
     record = ContainerFiles(plan.directory).read_record()
@@ -223,8 +224,8 @@ def _create(engine: DockerClient, plan: NodePlan, user: int) -> Container:
         return engine.containers.create(plan.image, **options)
     except ImageNotFound:
         raise SubstrateError(
-            f"{_name(plan)}: the engine has no image {plan.image}; build it (make image) or "
-            f"pull it (docker pull {plan.image}), or name another one in the stack file"
+            f"{_name(plan)}: the engine has no image {plan.image}; build it "
+            f"({user_command('image')}) or pull it (docker pull {plan.image}), or name another one in the stack file"
         ) from None
 
 

@@ -3,7 +3,7 @@
 ```
 target          an endpoint with accounts
 users_file      the accounts of a server that somebody else runs
-stack           what `make up` brought up
+stack           a deployed stack
 own_server      a Rucket in a folder of its own, for as long as a run takes
 own_cluster     several that are one cluster
 own_deployment  several regions that hold the same

@@ -1,18 +1,10 @@
-"""How commands talk to the admin API of a running server: JSON over HTTP, signed.
-
-The root user's key is looked for in this order: the server's settings file, if one was named, the
-environment (RUCKET_ACCESS_KEY and RUCKET_SECRET_KEY, else AWS_ACCESS_KEY_ID and
-AWS_SECRET_ACCESS_KEY), and for a server on this machine the documented default. It is never taken
-from the command line, which other users of the machine can read.
-"""
+"""The client of the admin API: signed JSON requests over HTTP."""
 
 from __future__ import annotations
 
 import hashlib
 import ipaddress
 import json
-import os
-import re
 import ssl
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
@@ -30,20 +22,15 @@ from urllib.request import (
 
 from typing_extensions import override
 
-from rucket.config.endpoints import read_url
-from rucket.config.settings import DEFAULT_ACCESS_KEY_ID, DEFAULT_SECRET_ACCESS_KEY
-from rucket.config.sources import load_settings
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.signer import SigningCredentials, sign_headers
 
 if TYPE_CHECKING:
     from http.client import HTTPResponse
-    from pathlib import Path
 
     from rucket.ports.clock import Clock
 
-DEFAULT_ENDPOINT: Final = "http://127.0.0.1:9000"
 SURVEY_TIMEOUT_S: Final = 6 * 60 * 60.0
 """For requests that examine every blob of a cluster."""
 
@@ -55,33 +42,6 @@ CONNECT_S: Final = 10.0
 
 CLUSTER_PREFIX: Final = "/_cluster"
 _PREFIX: Final = "/_admin/v1"
-_PEM_CERTIFICATE: Final = re.compile(
-    rb"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.DOTALL
-)
-_ENVIRONMENT: Final = (
-    ("RUCKET_ACCESS_KEY", "RUCKET_SECRET_KEY"),
-    ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"),
-)
-
-
-def open_admin_client(endpoint: str | None, config: Path | None, clock: Clock) -> AdminClient:
-    """A client for the server at `endpoint`, or the one that the settings file `config` is for.
-
-    Raises:
-        ConfigurationError: the endpoint is no URL, or there is no access key for it.
-    """
-    file_credentials = certificate = None
-    if config is not None:
-        settings = load_settings(config, {})
-        if endpoint is None:
-            endpoint, certificate = settings.server.endpoint, settings.server.tls_cert
-        file_credentials = SigningCredentials(
-            settings.auth.access_key, settings.auth.secret_key.get_secret_value()
-        )
-    url = _parse_endpoint(DEFAULT_ENDPOINT if endpoint is None else endpoint)
-    credentials = file_credentials or _environment_credentials() or _default_credentials(url)
-    trust = None if certificate is None else _trust_certificate(certificate)
-    return AdminClient(url, credentials, clock, trust)
 
 
 class AdminClient:
@@ -91,6 +51,7 @@ class AdminClient:
         clock: signatures carry the moment.
         trust: which servers are believed, over TLS; None: those that an authority vouches for, one
             of SSL_CERT_FILE or SSL_CERT_DIR, else a public one.
+        note: appended to errors that a wrong endpoint or key may cause.
     """
 
     def __init__(
@@ -99,11 +60,13 @@ class AdminClient:
         credentials: SigningCredentials,
         clock: Clock,
         trust: ssl.SSLContext | None,
+        note: str = "",
     ) -> None:
         self._endpoint = endpoint
         self._credentials = credentials
         self._clock = clock
         self._trust = trust
+        self._note = note
 
     def request(
         self,
@@ -147,18 +110,18 @@ class AdminClient:
         )
         url = f"{self._endpoint.scheme}://{host}/"
         target = (raw_path + b"?" + raw_query if raw_query else raw_path).decode()
-        request = Request(  # noqa: S310 -- `_parse_endpoint` takes HTTP alone
+        request = Request(  # noqa: S310 -- the endpoint is an HTTP or HTTPS URL
             url + target.removeprefix("/"), content or None, headers, method=method
         )
         # On this machine a proxy of the environment would only be in the way.
-        proxies = ProxyHandler({} if _is_local(self._endpoint) else None)
+        proxies = ProxyHandler({} if is_loopback(self._endpoint) else None)
         opener = build_opener(proxies, _HttpHandler, _HttpsHandler(self._trust), _NoRedirects)
         timeout_s = timeout_s or TIMEOUT_S
         try:
             with opener.open(request, timeout=timeout_s) as answer:
                 return _json(answer.read())
         except HTTPError as refusal:
-            raise _refused(refusal) from None
+            raise _refused(refusal, self._note) from None
         except TimeoutError as error:
             raise OperatingError(
                 f"{url} took the request, but didn't answer within {timeout_s:g} s: it may have "
@@ -175,6 +138,7 @@ class AdminClient:
             raise OperatingError(
                 f"no answer from {url}: {reason}. "
                 "Is a server running there (rucket serve)? Choose another one with -e"
+                + (f". {self._note}" if self._note else "")
             ) from error
 
 
@@ -224,7 +188,7 @@ def _json(data: bytes) -> Any:
         return None
 
 
-def _refused(refusal: HTTPError) -> OperatingError:
+def _refused(refusal: HTTPError, note: str) -> OperatingError:
     with refusal:
         content = _json(refusal.read())
     match content:
@@ -235,65 +199,16 @@ def _refused(refusal: HTTPError) -> OperatingError:
     hint = ""
     if refusal.code == HTTPStatus.FORBIDDEN:
         hint = ". This takes the root user's key: set RUCKET_ACCESS_KEY and RUCKET_SECRET_KEY"
+    # Plain HTTP sent to a TLS port is answered with 400.
+    if note and refusal.code in {HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN}:
+        hint += f". {note}"
     return OperatingError(f"refused: {message} ({code}){hint}")
 
 
-def _parse_endpoint(text: str) -> SplitResult:
-    advice = f"{text!r} is no endpoint; write one such as {DEFAULT_ENDPOINT}"
-    try:
-        url = read_url(text, advice)
-    except ValueError as error:
-        raise ConfigurationError(advice) from error
-    if url.path not in {"", "/"}:
-        raise ConfigurationError(advice)
-    return url
-
-
-def _environment_credentials() -> SigningCredentials | None:
-    for access_key_variable, secret_variable in _ENVIRONMENT:
-        access_key_id = os.environ.get(access_key_variable)
-        secret = os.environ.get(secret_variable)
-        if access_key_id and secret:
-            return SigningCredentials(access_key_id, secret)
-        if access_key_id or secret:
-            missing = secret_variable if access_key_id else access_key_variable
-            raise ConfigurationError(f"{missing} is not set, but its counterpart is")
-    return None
-
-
-def _default_credentials(endpoint: SplitResult) -> SigningCredentials:
-    if not _is_local(endpoint):
-        raise ConfigurationError(
-            "no access key: set RUCKET_ACCESS_KEY and RUCKET_SECRET_KEY to those of the root user, "
-            "or name the server's settings file with --config"
-        )
-    return SigningCredentials(DEFAULT_ACCESS_KEY_ID, DEFAULT_SECRET_ACCESS_KEY)
-
-
-def _is_local(endpoint: SplitResult) -> bool:
+def is_loopback(endpoint: SplitResult) -> bool:
+    """Whether `endpoint` is a loopback address of this machine."""
     host = endpoint.hostname or ""
     try:
         return host == "localhost" or ipaddress.ip_address(host).is_loopback
     except ValueError:
         return False
-
-
-def _trust_certificate(file: Path) -> ssl.SSLContext:
-    """The server that has the first certificate of a PEM file, and no other.
-
-    It needn't name the address that the server is asked at: on its own machine that is mostly a
-    loopback one, which no authority vouches for.
-
-    Raises:
-        ConfigurationError: the file has none.
-        OSError: it can't be read.
-    """
-    found = _PEM_CERTIFICATE.search(file.read_bytes())
-    if found is None:
-        raise ConfigurationError(f"server.tls_cert {file} has no certificate in PEM")
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    # The certificate's issuer isn't among the trusted.
-    context.verify_flags |= ssl.VerifyFlags.VERIFY_X509_PARTIAL_CHAIN
-    context.load_verify_locations(cadata=found[0].decode("ascii"))
-    return context

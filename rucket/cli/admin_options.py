@@ -10,12 +10,14 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
 
 import typer
 
-from rucket.cli.admin_client import DEFAULT_ENDPOINT, AdminClient, open_admin_client
+from rucket.cli.admin_target import DEFAULT_ENDPOINT, open_admin_client
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.runtime.system import SystemClock
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
+
+    from rucket.cli.admin_client import AdminClient
 
 
 @enum.unique
@@ -32,13 +34,17 @@ EndpointOption: TypeAlias = Annotated[
         "-e",
         "--endpoint",
         metavar="URL",
-        help=f"The server.  [default: that of --config, else {DEFAULT_ENDPOINT}]",
+        help=f"The server.  [default: from the settings, else {DEFAULT_ENDPOINT}]",
     ),
 ]
 ConfigOption: TypeAlias = Annotated[
     Path | None,
     typer.Option(
-        "-c", "--config", metavar="FILE", help="The server's settings file, for its root user."
+        "-c",
+        "--config",
+        metavar="FILE",
+        help="The server's settings file, for its address and root key.  "
+        "[default: ./rucket.toml, else /etc/rucket/rucket.toml]",
     ),
 ]
 FormatOption: TypeAlias = Annotated[

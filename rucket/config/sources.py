@@ -83,9 +83,18 @@ def load_settings(file: Path | None, flags: Values) -> Settings:
         ) from None
 
 
+def find_settings_file() -> Path | None:
+    """Returns the first settings file that exists in the usual places.
+
+    Raises:
+        PermissionError: the directory of the system's file cannot be searched.
+    """
+    return next(filter(_is_there, SETTINGS_FILES), None)
+
+
 def _read_file(file: Path | None) -> _Source:
     if file is None:
-        file = next(filter(_is_there, SETTINGS_FILES), None)
+        file = find_settings_file()
         if file is None:
             return _Source("", {})
     text = read_text(file)
@@ -95,9 +104,12 @@ def _read_file(file: Path | None) -> _Source:
 def _is_there(file: Path) -> bool:
     try:
         return file.is_file()
-    except PermissionError:
+    except PermissionError as error:
         if file.is_absolute():
-            raise
+            raise PermissionError(
+                f"you do not have permission to read {file}. Run the command with sudo, or as the "
+                "server's user"
+            ) from error
         return False  # the caller's directory (sudo -u), which we may not read
 
 

@@ -1,0 +1,149 @@
+"""Chooses the server that an admin command talks to, and the key that signs its requests.
+
+A settings file named by ``--config`` decides both. Otherwise the command reads the settings of this
+machine's server in the same places as ``rucket serve``, so that it needs no options on a host or in
+a container. The key is never taken from the command line, which other users can read.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import ssl
+from typing import TYPE_CHECKING, Final
+
+from rucket.cli.admin_client import AdminClient, is_loopback
+from rucket.config.endpoints import read_url
+from rucket.config.settings import DEFAULT_ACCESS_KEY_ID, DEFAULT_SECRET_ACCESS_KEY
+from rucket.config.sources import find_settings_file, load_settings
+from rucket.model.errors import ConfigurationError
+from rucket.wire.sigv4.signer import SigningCredentials
+
+if TYPE_CHECKING:
+    from pathlib import Path
+    from urllib.parse import SplitResult
+
+    from rucket.config.settings import Settings
+    from rucket.ports.clock import Clock
+
+DEFAULT_ENDPOINT: Final = "http://127.0.0.1:9000"
+
+_RUCKET_VARIABLES: Final = ("RUCKET_ACCESS_KEY", "RUCKET_SECRET_KEY")
+_AWS_VARIABLES: Final = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
+_PEM_CERTIFICATE: Final = re.compile(
+    rb"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.DOTALL
+)
+
+
+def open_admin_client(endpoint: str | None, config: Path | None, clock: Clock) -> AdminClient:
+    """Returns a client for the server that the options, or this machine's settings, describe.
+
+    Raises:
+        ConfigurationError: the endpoint is not a URL, or no access key was found for it.
+    """
+    url = None if endpoint is None else _parse_endpoint(endpoint)
+    if config is not None:
+        settings = load_settings(config, {})
+        if url is not None:
+            return AdminClient(url, _root_key(settings), clock, None)
+        return _client_for(settings, _root_key(settings), clock)
+    try:
+        settings = _local_settings()
+    except (ConfigurationError, PermissionError) as error:
+        # With an endpoint or a key of its own, the command can do without the settings.
+        if url is None and _environment_key() is None:
+            raise ConfigurationError(
+                f"{error}. Alternatively, set RUCKET_ACCESS_KEY and RUCKET_SECRET_KEY to the root "
+                "user's key and name the server with --endpoint"
+            ) from error
+        url = url or _parse_endpoint(DEFAULT_ENDPOINT)
+        note = f"This machine's settings were not used: {error}"
+        return AdminClient(url, _environment_key() or _default_key(url), clock, None, note)
+    if url is not None and not _is_address_of(url, settings):
+        return AdminClient(url, _environment_key() or _default_key(url), clock, None)
+    if settings.auth.has_default_credentials:
+        key = _environment_key() or _root_key(settings)
+    else:
+        # The AWS variables on a server are usually meant for another store, such as a backup's.
+        key = _key_from(_RUCKET_VARIABLES) or _root_key(settings)
+    return _client_for(settings, key, clock)
+
+
+def _local_settings() -> Settings:
+    file = find_settings_file()
+    if file is not None and not os.access(file, os.R_OK, effective_ids=True):
+        raise ConfigurationError(
+            f"you do not have permission to read the root user's key in {file}. Run the command "
+            "with sudo, or as the server's user"
+        )
+    return load_settings(file, {})
+
+
+def _client_for(settings: Settings, key: SigningCredentials, clock: Clock) -> AdminClient:
+    certificate = settings.server.tls_cert
+    trust = None if certificate is None else _trust_certificate(certificate)
+    return AdminClient(_parse_endpoint(settings.server.endpoint), key, clock, trust)
+
+
+def _is_address_of(url: SplitResult, settings: Settings) -> bool:
+    own = _parse_endpoint(settings.server.endpoint)
+    return (url.scheme, url.hostname, url.port) == (own.scheme, own.hostname, own.port)
+
+
+def _parse_endpoint(text: str) -> SplitResult:
+    advice = f"{text!r} is no endpoint; write one such as {DEFAULT_ENDPOINT}"
+    try:
+        url = read_url(text, advice)
+    except ValueError as error:
+        raise ConfigurationError(advice) from error
+    if url.path not in {"", "/"}:
+        raise ConfigurationError(advice)
+    return url
+
+
+def _root_key(settings: Settings) -> SigningCredentials:
+    return SigningCredentials(settings.auth.access_key, settings.auth.secret_key.get_secret_value())
+
+
+def _environment_key() -> SigningCredentials | None:
+    return _key_from(_RUCKET_VARIABLES) or _key_from(_AWS_VARIABLES)
+
+
+def _key_from(variables: tuple[str, str]) -> SigningCredentials | None:
+    access_key_id, secret = map(os.environ.get, variables)
+    if access_key_id and secret:
+        return SigningCredentials(access_key_id, secret)
+    if access_key_id or secret:
+        missing = variables[1] if access_key_id else variables[0]
+        raise ConfigurationError(f"{missing} is not set, but its counterpart is")
+    return None
+
+
+def _default_key(endpoint: SplitResult) -> SigningCredentials:
+    if not is_loopback(endpoint):
+        raise ConfigurationError(
+            "no access key: set RUCKET_ACCESS_KEY and RUCKET_SECRET_KEY to those of the root user, "
+            "or name the server's settings file with --config"
+        )
+    return SigningCredentials(DEFAULT_ACCESS_KEY_ID, DEFAULT_SECRET_ACCESS_KEY)
+
+
+def _trust_certificate(file: Path) -> ssl.SSLContext:
+    """Trusts only the server that presents the first certificate of a PEM file.
+
+    The certificate does not have to name the address, which on the server's own machine is usually
+    a loopback address.
+
+    Raises:
+        ConfigurationError: the file contains no certificate.
+        OSError: the file cannot be read.
+    """
+    found = _PEM_CERTIFICATE.search(file.read_bytes())
+    if found is None:
+        raise ConfigurationError(f"server.tls_cert {file} has no certificate in PEM")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    # The certificate's issuer is not trusted.
+    context.verify_flags |= ssl.VerifyFlags.VERIFY_X509_PARTIAL_CHAIN
+    context.load_verify_locations(cadata=found[0].decode("ascii"))
+    return context

@@ -88,7 +88,7 @@ def test_a_host_runs_the_front_of_its_release(
     ("engine", "right"),
     [
         (None, "AmbientCapabilities=CAP_NET_BIND_SERVICE\n"),
-        ("podman", '--name=rucket-front --user=0 --cap-add=NET_BIND_SERVICE"\n'),
+        ("podman", "--name=rucket-front --user=0 --cap-add=NET_BIND_SERVICE "),
     ],
 )
 def test_a_front_is_a_service_that_may_take_a_low_port(

@@ -9,6 +9,7 @@ import argparse
 import asyncio
 import errno
 import logging
+import os
 import resource
 import signal
 import sys
@@ -29,6 +30,8 @@ if TYPE_CHECKING:
 
 _PATIENCE_S = 10.0
 """What clients have to finish in once the front is told to end."""
+_SHARES_PORT = "RUCKET_FRONT_SHARES_PORT"
+"""Set by deployments to hosts, which start a second front while they restart this one."""
 _FILES_PER_CLIENT = 2
 _OTHER_FILES = 128
 _SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
@@ -71,7 +74,7 @@ async def _run(regions: Regions, options: argparse.Namespace) -> None:
 
 async def _open(listener: Listener, host: str, port: int) -> None:
     try:
-        await listener.open(host, port)
+        await listener.open(host, port, shares_port=bool(os.environ.get(_SHARES_PORT)))
     except OSError as error:
         if error.errno != errno.EADDRINUSE:
             raise FrontError(f"nobody can listen on {host}, port {port}: {error}") from error

@@ -43,14 +43,16 @@ class Listener:
         self._told_full_s = -_TELL_AGAIN_S
         self._server: asyncio.Server | None = None
 
-    async def open(self, host: str, port: int) -> None:
-        """Begin to take clients.
+    async def open(self, host: str, port: int, *, shares_port: bool = False) -> None:
+        """Begin to take clients. With `shares_port`, a second front may listen there too.
 
         Raises:
             OSError: Nobody can listen there.
         """
         loop = asyncio.get_running_loop()
-        self._server = await loop.create_server(self._new_client, host, port, backlog=_BACKLOG)
+        self._server = await loop.create_server(
+            self._new_client, host, port, backlog=_BACKLOG, reuse_port=shares_port
+        )
 
     async def close(self, patience_s: float) -> None:
         """Take no more clients, let those that are there finish, and break off who hasn't."""

@@ -6,7 +6,7 @@ import shutil
 import time
 from pathlib import Path
 
-from rucket_platform.hosts.agent import containers, layout, server, system
+from rucket_platform.hosts.agent import containers, layout, server, standby, system
 from rucket_platform.hosts.agent.messages import (
     Empty,
     ObserveServicesRequest,
@@ -26,14 +26,13 @@ Wants=network-online.target
 After=network-online.target
 
 [Service]
-ExecStart={command}
-{identity}Restart=on-failure
+{lines}Restart=on-failure
 RestartSec=5
 
 [Install]
 WantedBy=multi-user.target
 """
-_OWN_USER = "DynamicUser=yes\nStateDirectory=rucket-{name}\n"
+_SHARES_PORT = "RUCKET_FRONT_SHARES_PORT=1"
 _LOW_PORTS = "AmbientCapabilities=CAP_NET_BIND_SERVICE\n"
 # Docker grants capabilities only to root, who has no other privilege in the container.
 _LOW_PORTS_IN_CONTAINER = " --user=0 --cap-add=NET_BIND_SERVICE"
@@ -82,6 +81,8 @@ def remove(request: RemoveServicesRequest) -> Empty:
     place = Path(request.get("place", layout.MONITORING))
     if system.read(place / "stack") != request["stack"]:
         return {}
+    if place == layout.FRONT:
+        standby.stop()
     for name in request["names"]:
         system.run("systemctl", "disable", "--quiet", "--now", f"rucket-{name}", may_fail=True)
         (layout.UNITS / f"rucket-{name}.service").unlink(missing_ok=True)
@@ -97,45 +98,61 @@ def remove(request: RemoveServicesRequest) -> Empty:
 def _restart(
     place: Path, service: Service, program: list[str], request: StartServicesRequest
 ) -> None:
-    name, port, is_front = service["name"], service["port"], place == layout.FRONT
-    unit, directory = f"rucket-{name}", place / name
+    directory, is_front = place / service["name"], place == layout.FRONT
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir()
     for path, text in service["texts"].items():
         (directory / path).parent.mkdir(parents=True, exist_ok=True)
         system.write(directory / path, text, 0o644)
+    lines = _service_lines(service, program, f"rucket-{service['name']}", is_front=is_front)
+    text = _UNIT.format(title=service["name"].capitalize(), stack=request["stack"], lines=lines)
+    timeout_s = request["timeout_s"]
+    if is_front:
+        spare = _service_lines(service, program, standby.NAME, is_front=True)
+        with standby.covering(service["port"], spare, timeout_s) as is_covered:
+            _replace_unit(service, text, timeout_s, is_covered=is_covered)
+    else:
+        _replace_unit(service, text, timeout_s, is_covered=False)
+    system.write(directory / "applied", service["digest"], 0o644)
+
+
+def _replace_unit(service: Service, text: str, timeout_s: float, *, is_covered: bool) -> None:
+    name, port = service["name"], service["port"]
+    unit = f"rucket-{name}"
     system.run("systemctl", "stop", unit, may_fail=True)
-    if system.is_port_taken(port):
+    if not is_covered and system.is_port_taken(port):
         raise Refused(
             f"port {port} is in use there. Stop the program that uses it, or choose another port"
-            if is_front
+            if name == "front"
             else f"port {port} is in use there. If the {name} package started a service, run: "
             f"systemctl disable --now {name}"
         )
-    text = _UNIT.format(
-        title=name.capitalize(),
-        stack=request["stack"],
-        command=quote_command([*program, *service["arguments"]]),
-        identity=_identity(service, is_front=is_front),
-    )
+    other_listeners = standby.listener_count(port)
     system.write(layout.UNITS / f"{unit}.service", text, 0o644)
     system.run("systemctl", "daemon-reload")
     system.run("systemctl", "enable", "--quiet", unit)
     system.run("systemctl", "restart", unit)
-    deadline_s = time.monotonic() + request["timeout_s"]
+    too_late = Refused(f"{name} wasn't ready in time: journalctl -u {unit}")
+    deadline_s = time.monotonic() + timeout_s
+    if is_covered and not standby.wait_for_listener(unit, port, other_listeners, timeout_s):
+        raise too_late
     while not server.is_ready(service["health"]):
         if time.monotonic() > deadline_s:
-            raise Refused(f"{name} wasn't ready in time: journalctl -u {unit}")
+            raise too_late
         time.sleep(system.POLL_INTERVAL_S)
-    system.write(directory / "applied", service["digest"], 0o644)
 
 
-def _identity(service: Service, *, is_front: bool) -> str:
-    name = service["name"]
+def _service_lines(service: Service, program: list[str], unit: str, *, is_front: bool) -> str:
+    """Return the lines of `[Service]` that run the program without privileges."""
+    lines = f"ExecStart={quote_command([*program, *service['arguments']])}\n"
     if is_front and layout.ENGINE is not None:
-        return containers.container_lines(layout.ENGINE, f"rucket-{name}", _LOW_PORTS_IN_CONTAINER)
-    has_low_port = service["port"] < layout.LOWEST_UNPRIVILEGED_PORT
-    return _OWN_USER.format(name=name) + (_LOW_PORTS if has_low_port else "")
+        options = f"{_LOW_PORTS_IN_CONTAINER} --env={_SHARES_PORT}"
+        return lines + containers.container_lines(layout.ENGINE, unit, options)
+    user = f"rucket-{service['name']}"
+    lines += f"DynamicUser=yes\nUser={user}\nStateDirectory={user}\n"
+    if is_front:
+        lines += f"Environment={_SHARES_PORT}\n"
+    return lines + (_LOW_PORTS if service["port"] < layout.LOWEST_UNPRIVILEGED_PORT else "")
 
 
 def _find_program(service: Service) -> list[str] | None:
@@ -152,7 +169,6 @@ def _find_program(service: Service) -> list[str] | None:
 def _state(place: Path, service: Service) -> str:
     if system.read(place / service["name"] / "applied") != service["digest"]:
         return "dead"
-    active = system.run("systemctl", "is-active", f"rucket-{service['name']}", may_fail=True)
-    if active.strip() != "active":
+    if not system.is_unit_active(f"rucket-{service['name']}"):
         return "dead"
     return "running" if server.is_ready(service["health"]) else "not ready"

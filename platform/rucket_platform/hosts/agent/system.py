@@ -29,6 +29,11 @@ def run(*command: str, may_fail: bool = False) -> str:
     return done.stdout
 
 
+def is_unit_active(unit: str) -> bool:
+    """Whether a systemd unit is running."""
+    return run("systemctl", "is-active", unit, may_fail=True).strip() == "active"
+
+
 def read(path: Path) -> str | None:
     """Return the text of a file, or None if it cannot be read."""
     try:

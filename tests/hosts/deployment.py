@@ -37,7 +37,7 @@ class Deployment:
 
     Args:
         directory: For its projects and its state.
-        machines: Three or more.
+        machines: With fewer than three, the region has as many nodes as there are machines.
         sockets: For OpenSSH's connections, by a short path: earlier machines had these addresses.
     """
 
@@ -77,9 +77,9 @@ class Deployment:
         return project.terminal(self._shared, examples)
 
     def topology(self, **changes: Any) -> dict[str, Any]:
-        hosts = [{"name": f"host-{name}", "address": self.host[name]} for name in NAMES]
+        hosts = [{"name": f"host-{name}", "address": self.host[name]} for name in self.host]
         devices = {} if self.device is None else {"devices": [{"path": self.device}]}
-        nodes = [{"name": name, "host": f"host-{name}", **devices} for name in NAMES]
+        nodes = [{"name": name, "host": f"host-{name}", **devices} for name in self.host]
         region = {"name": "eu", "nodes": nodes, "settings": {"server": {"workers": 1}}}
         stack = {"substrate": "hosts", "data": "delete", "start_timeout_s": 180}
         return {**stack, "hosts": hosts, "regions": [region], **changes}

@@ -26,7 +26,7 @@ _LINKS = {name: f"usr/{name}" for name in ("bin", "lib", "lib64")}
 def save_python(archive: Path, settings: Mapping[str, object] | None = None) -> None:
     """Write the image of the system's Python to `archive`."""
     layer = archive.with_name("layer.tar")
-    write_python_layer(layer)
+    write_python_layer(layer, [Path("/usr/bin/setpriv")])  # python:3.11-slim has it too
     save_image(archive, NAME, [layer], settings or {})
     layer.unlink()
 

@@ -45,7 +45,7 @@ WantedBy=multi-user.target
 """
 
 
-def _start_docker(deployment: Deployment, address: str) -> None:
+def start_docker(deployment: Deployment, address: str) -> None:
     runtime, unit = "/usr/local/bin/crun-for-docker", "/etc/systemd/system/docker.service"
     for path, text in ((runtime, _DOCKER_RUNTIME), (unit, _DOCKER_UNIT)):
         deployment.machines.run(address, f"printf %s {shlex.quote(text)} > {path}")
@@ -102,7 +102,7 @@ def test_a_newer_python_comes_with_a_newer_image(deployment: Deployment, tmp_pat
     """One that the Docker of another machine has saved."""
     terminal, (address, other, _) = deployment.terminal, deployment.machines.addresses
     save_python(tmp_path / "newer.tar", {"Env": ["NEWER=yes", "PATH=/usr/bin"]})
-    _start_docker(deployment, other)
+    start_docker(deployment, other)
     terminal.type(f"ssh -F FILE {other} docker load < {tmp_path}/newer.tar")
     terminal.type(f"ssh -F FILE {other} docker save {NAME} > $RUCKET_PYTHON_IMAGE")
 
@@ -130,7 +130,7 @@ def test_docker_runs_the_server_as_podman_does(deployment: Deployment) -> None:
     """On another host, after the region before has gone; after a power cut as well."""
     machines, terminal, address = deployment.machines, deployment.terminal, deployment.host["eu-3"]
     machines.run(address, "rm -f /usr/bin/python3* /usr/bin/podman")
-    _start_docker(deployment, address)
+    start_docker(deployment, address)
     whole = deployment.topology()
     (region,) = whole["regions"]
     deployment.project.declare({**whole, "regions": [{**region, "nodes": region["nodes"][2:]}]})

@@ -114,7 +114,8 @@ def _judge_unrecorded(directory: Directory, actual: Path, result: Survey) -> Non
         Path(name).is_relative_to(area) and not actual.is_relative_to(os.path.realpath(area))
         for area in MOUNT_AREAS
     )
-    is_default = Path(name).is_relative_to(layout.STATES / layout.USER)
+    state_directory = layout.STATES / layout.USER
+    is_default = directory["role"] != "blobs" and Path(name).is_relative_to(state_directory)
     if not is_in_mount_area and (actual != _ROOT or is_default):
         return
     finding = f"{name} is on the root disk, because no disk is mounted there"

@@ -204,6 +204,27 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 4h29m
         exp_samples: []
+  - name: "Backups: region eu has never completed one, and region us stopped after its first"
+    interval: 1m
+    input_series:
+      - {series: 'rucket_backup_interval_seconds{region="eu", node="a"}', values: "600x121"}
+      - {series: 'rucket_backup_interval_seconds{region="us", node="u"}', values: "600x121"}
+      - {series: 'rucket_backup_last_completed_timestamp_seconds{region="eu", node="a"}', values: "0x121"}
+      - {series: 'rucket_backup_last_completed_timestamp_seconds{region="us", node="u"}', values: "60x121"}
+    alert_rule_test:
+      - alertname: RucketBackupOverdue
+        eval_time: 2h1m
+        exp_alerts:
+          - exp_labels: {region: eu, severity: warning}
+            exp_annotations:
+              summary: Backup of region eu is overdue
+              description: No backup has completed yet. The leader's log gives the reason.
+              runbook: docs/operations/backup.md#by-schedule
+          - exp_labels: {region: us, severity: warning}
+            exp_annotations:
+              summary: Backup of region us is overdue
+              description: The newest complete backup is 2h 0m 0s old. The leader's log gives the reason.
+              runbook: docs/operations/backup.md#by-schedule
   - name: "First failure: a counter that begins at 1 counts, and an old one that Prometheus meets doesn't"
     interval: 1m
     input_series:

@@ -282,6 +282,7 @@ class Deployment(pulumi.ComponentResource):
                 port=declared.port,
                 grafana_port=declared.grafana_port,
                 retention=declared.retention,
+                alertmanagers=list(declared.alertmanagers) or None,
                 scraped=[
                     one
                     for region in regions

@@ -22,10 +22,11 @@ class MonitoringKind(ServiceKind[MonitoringPlan, MonitoringView]):
     """What watches a deployment. An element of `scraped` is `S3_REGION/NODE=URL`."""
 
     token = "rucket:platform:Monitoring"
-    compared = ("port", "grafana_port", "retention", "scraped", "data")
+    compared = ("port", "grafana_port", "retention", "scraped", "data", "alertmanagers")
     inputs: Mapping[str, bool] = {
         **dict.fromkeys(("stack", "directory", *compared, "start_timeout_s"), True),
         "host": False,
+        "alertmanagers": False,
     }
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
@@ -67,6 +68,7 @@ def monitoring_plan(values: Mapping[str, Any]) -> MonitoringPlan:
         stack=str(values["stack"]),
         host=host_of(values["host"]) if values.get("host") else None,
         deletes_data=values["data"] == DataRemoval.DELETE,
+        alertmanagers=tuple(values.get("alertmanagers") or ()),
     )
 
 

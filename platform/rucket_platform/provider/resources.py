@@ -317,6 +317,7 @@ class MonitoringArgs:
     data: str
     start_timeout_s: float
     host: Mapping[str, Any] | None = None
+    alertmanagers: list[str] | None = None
 
 
 class Monitoring(_Resource[MonitoringArgs]):

@@ -20,6 +20,7 @@ _ANY: dict[str, object] = {"$ref": "pulumi.json#/Any"}
 _TEXT = {"type": "string"}
 _TYPES: dict[str, dict[str, object]] = {
     **dict.fromkeys(BUCKET_SETTINGS, _ANY),
+    "alertmanagers": {"type": "array", "items": _TEXT},
     "command": {"type": "array", "items": _TEXT},
     "force_destroy": {"type": "boolean"},
     "grafana_port": {"type": "integer"},
@@ -27,6 +28,7 @@ _TYPES: dict[str, dict[str, object]] = {
     "hosts": {"type": "object", "additionalProperties": _ANY},
     "in_kubernetes": {"type": "boolean"},
     "key_count": {"type": "integer"},
+    "layouts": {"type": "array", "items": _ANY},
     "members": {"type": "array", "items": _TEXT},
     "metrics_port": {"type": "integer"},
     "more_names": {"type": "array", "items": _TEXT},

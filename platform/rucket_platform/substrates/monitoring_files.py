@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from rucket_platform.resources import resource
+from rucket_platform.substrates.runbooks import manual_pages, with_runbook_links
 from rucket_platform.substrates.substrate import NodeStatus
 
 if TYPE_CHECKING:
@@ -25,6 +26,7 @@ MONITORING_ADDRESS = "127.0.0.1"
 _SHARED = resource("monitoring")
 DASHBOARDS = _SHARED / "dashboards"
 _INTERVAL = "15s"
+_MANUAL = "manual"
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +55,7 @@ class MonitoringPlan:
         stack: Whose they are.
         host: Where they run; None for this machine.
         deletes_data: Whether what Prometheus has recorded goes with it.
+        alertmanagers: The URLs that Prometheus sends every alert to.
     """
 
     directory: Path
@@ -64,6 +67,7 @@ class MonitoringPlan:
     stack: str = ""
     host: Host | None = None
     deletes_data: bool = False
+    alertmanagers: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,6 +130,9 @@ def prometheus(plan: MonitoringPlan, settings: Path, data: Path) -> WatchingProg
             f"--storage.tsdb.path={data}",
             f"--storage.tsdb.retention.time={plan.retention}",
             f"--web.listen-address={MONITORING_ADDRESS}:{plan.port}",
+            # Alerts link to this URL. The default uses the host name, where nothing listens.
+            f"--web.external-url={_url(plan.port)}",
+            f"--web.user-assets={settings / _MANUAL}",
         ),
         _prometheus_texts(plan),
     )
@@ -166,13 +173,30 @@ def _prometheus_texts(plan: MonitoringPlan) -> dict[str, str]:
         for one in plan.scraped
     ]
     settings = {
-        "global": {"scrape_interval": _INTERVAL, "evaluation_interval": _INTERVAL},
+        "global": {
+            "scrape_interval": _INTERVAL,
+            "evaluation_interval": _INTERVAL,
+            # Keeps the alerts of stacks apart that share an Alertmanager and region names.
+            "external_labels": {"stack": plan.stack},
+        },
+        "alerting": {"alertmanagers": [_alertmanager(url) for url in plan.alertmanagers]},
         "rule_files": ["alerts.yaml"],
         "scrape_configs": [{"job_name": "rucket", "static_configs": targets}],
     }
+    rules = (_SHARED / "alerts.yaml").read_text(encoding="utf-8")
     return {
         "prometheus.yaml": json.dumps(settings, indent=2) + "\n",
-        "alerts.yaml": (_SHARED / "alerts.yaml").read_text(encoding="utf-8"),
+        "alerts.yaml": with_runbook_links(rules, f"{_url(plan.port)}/user"),
+        **{f"{_MANUAL}/{path}": page for path, page in manual_pages().items()},
+    }
+
+
+def _alertmanager(url: str) -> dict[str, object]:
+    parts = urlsplit(url)
+    return {
+        "scheme": parts.scheme,
+        "path_prefix": parts.path or "/",
+        "static_configs": [{"targets": [parts.netloc]}],
     }
 
 

@@ -320,12 +320,16 @@ groups:
   - name: rucket-backups
     rules:
       - alert: RucketBackupOverdue
+        # The timestamp is 0 before the first backup, and then so is the value of this alert.
         expr: |
-          time() - max by (region) (rucket_backup_last_completed_timestamp_seconds)
+          time() - (max by (region) (rucket_backup_last_completed_timestamp_seconds) > 0)
             > 2 * max by (region) (rucket_backup_interval_seconds)
+          or
+          max by (region) (rucket_backup_last_completed_timestamp_seconds) == 0
+            and max by (region) (rucket_backup_interval_seconds)
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: Backup of region {{ $labels.region }} is overdue
-          description: The newest complete one is {{ $value | humanizeDuration }} old. The log of the node that leads says why.
+          description: "{{ if eq $value 0.0 }}No backup has completed yet{{ else }}The newest complete backup is {{ $value | humanizeDuration }} old{{ end }}. The leader's log gives the reason."
           runbook: docs/operations/backup.md#by-schedule

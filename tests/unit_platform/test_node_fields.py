@@ -1,5 +1,8 @@
 """Devices and settings of single nodes, and the Alertmanagers of a stack."""
 
+import json
+import subprocess
+import sys
 import tomllib
 
 import pytest
@@ -8,7 +11,7 @@ from rucket_platform.errors import TopologyError
 from rucket_platform.settings_file.device_section import device_settings
 from rucket_platform.settings_file.server_config import ServerSettings, render
 from rucket_platform.settings_file.stack_config import read_topology
-from tests.unit_platform.test_topology import contained, node, topology
+from tests.unit_platform.test_topology import contained, members, node, region, topology
 
 NODE = "regions[0].nodes[0]"
 
@@ -25,6 +28,21 @@ def test_a_nodes_settings_override_the_regions_key_by_key():
 
     assert eu.settings_of(eu.nodes[0]) == {"logging": {"level": "debug", "format": "json"}}
     assert eu.settings == shared
+
+
+def test_a_nodes_settings_reach_only_its_own_container():
+    changes = region(nodes=members(1, 2, 3, settings={"cluster": {"weight": 2}}))
+    module = "tests.unit_platform.engineless_deployment"
+
+    printed = subprocess.check_output(
+        [sys.executable, "-m", module, "containers", json.dumps(changes)]
+    )
+
+    first, second = (json.loads(printed)[f"Node eu-eu-{number}"] for number in (1, 2))
+    assert first["image"] == "rucket:latest"
+    assert first["sections"]["cluster"]["weight"] == 2
+    assert first["sections"]["cluster"]["node_id"] == "eu-1"
+    assert "weight" not in second["sections"]["cluster"]
 
 
 def test_several_devices_are_written_as_tables_with_the_first_in_the_data_directory():

@@ -17,7 +17,8 @@ from rucket_platform.hosts import neighbours
 from rucket_platform.provider import change_classes as rows
 from rucket_platform.provider.change_check import ChangeCheckKind
 from rucket_platform.provider.engine_operation import is_destroy_command
-from rucket_platform.provider.properties import to_engine
+from rucket_platform.provider.helm_release import HelmReleaseKind
+from rucket_platform.provider.properties import UNKNOWN, to_engine
 from rucket_platform.provider.rucket_provider import RucketProvider
 from rucket_platform.settings_file.stack_config import read_topology
 from rucket_platform.settings_file.stack_fields import field_paths
@@ -229,6 +230,19 @@ def test_nodes_protect_themselves_in_state_that_has_no_recorded_layout(deployed:
     assert rows.SUBSTRATE.text in _refusal(lambda: deployed.diff_node(directory="/new/eu/eu-1"))
     assert rows.REGION_REMOVAL.text in _refusal(deployed.delete_node)
     assert deployed.substrate.removed == []
+
+
+def test_a_helm_release_protects_itself_and_tolerates_unknown_values(deployed: Deployed) -> None:
+    release = {"region": "eu", "namespace": "storage", "values": {"region": "eu"}}
+
+    def diff(**changes: Any) -> list[str]:
+        sent = _sent(release), _sent(release | changes)
+        request = DiffRequest(urn(HelmReleaseKind.token), "id", *sent, [])
+        return list(asyncio.run(RucketProvider(deployed.substrate).diff(request)).diffs)
+
+    assert diff(values=UNKNOWN) == ["values"]
+    assert rows.KUBERNETES_PLACE.text in _refusal(lambda: diff(namespace="other"))
+    assert rows.S3_REGION.text in _refusal(lambda: diff(values={"region": "europe"}))
 
 
 @pytest.mark.parametrize(

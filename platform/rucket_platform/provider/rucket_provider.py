@@ -51,7 +51,7 @@ from rucket_platform.provider.host_secrets import HostSecretsKind
 from rucket_platform.provider.iam_user import IamUserKind
 from rucket_platform.provider.monitoring import MonitoringKind, Watching
 from rucket_platform.provider.node import NodeKind
-from rucket_platform.provider.properties import from_engine, is_unknown, to_engine
+from rucket_platform.provider.properties import UNKNOWN, from_engine, is_unknown, to_engine
 from rucket_platform.provider.region_layout import RegionLayout
 from rucket_platform.provider.replication import ReplicationKind
 from rucket_platform.provider.resource_kind import (
@@ -139,7 +139,9 @@ class RucketProvider(Provider):
         inputs = from_engine(request.new_inputs)
         layout_of = _LAYOUTS.get(kind.token)
         if layout_of is not None:
-            await asyncio.to_thread(self._guard.check_resource, layout_of(state), layout_of(inputs))
+            # An input that a preview does not know yet is checked by `up`.
+            known = inputs | {key: state.get(key) for key in inputs if inputs[key] == UNKNOWN}
+            await asyncio.to_thread(self._guard.check_resource, layout_of(state), layout_of(known))
         effects = {
             key: effect
             for key, effect in kind.diff(state, inputs).items()

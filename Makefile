@@ -102,8 +102,25 @@ unit: .venv/installed ## Unit and property tests
 	@$(PYTEST) tests/unit tests/unit_platform tests/unit_chaos tests/unit_conformance tests/unit_loadtests tests/golden tests/model tests/fuzz tests/simulator tests/test_tidy.py tests/test_scheduling.py tests/test_locks.py tests/test_documentation.py tests/test_workflows.py
 
 .PHONY: docs
-docs: .venv/installed ## Tests of the documentation: links, commands, settings and metrics exist
-	@$(PYTEST) tests/test_documentation.py tests/test_workflows.py
+docs: .venv/installed site ## Build the documentation site, and check its links, commands, settings, metrics and terms
+	@$(PYTEST) tests/test_documentation.py tests/test_terminology.py tests/test_workflows.py
+
+.PHONY: docs-pages
+docs-pages: .venv/installed ## Regenerate the references for settings, metrics, the CLI, S3 operations and the admin API
+	@for page in settings_page metrics_page reference_pages; do .venv/bin/python -m tests.$$page; done
+
+.PHONY: site
+site: .tools/docs/installed ## Build the documentation site into dist/site (REPOSITORY_URL adds links to the source)
+	@NO_MKDOCS_2_WARNING=1 .tools/docs/bin/mkdocs build
+
+.PHONY: site-serve
+site-serve: .tools/docs/installed ## Serve the documentation site at http://127.0.0.1:8000
+	@NO_MKDOCS_2_WARNING=1 .tools/docs/bin/mkdocs serve
+
+.tools/docs/installed: platform/locks/docs.txt | .venv/installed
+	@.venv/bin/python -m venv --clear .tools/docs
+	.tools/docs/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --require-hashes -r $<
+	touch $@
 
 .PHONY: coverage
 coverage: .tools/coverage/installed ## Line coverage of the unit tests, by file, in dist/coverage

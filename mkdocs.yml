@@ -59,6 +59,7 @@ nav:
           - operations/cluster.md
           - operations/regions.md
           - operations/deploy.md
+          - operations/stack-changes.md
           - operations/pulumi-program.md
           - operations/deploy-hosts.md
           - operations/deploy-kubernetes.md
@@ -86,6 +87,7 @@ nav:
           - operations/disaster-recovery.md
   - Reference:
       - cli.md
+      - operations/rucketctl.md
       - settings.md
       - stack-file.md
       - operations/metrics.md

@@ -200,10 +200,10 @@ def test_topologies_that_pages_show_are_valid() -> None:
 
 def test_the_readme_has_the_score_of_the_last_run() -> None:
     """`python -m conformance page` writes the score; who runs it brings the README up to date."""
-    score = re.search(r"D0 \d+ of \d+", _PAGES["docs/s3-compatibility.md"])
+    score = re.search(r"D1 (\d+ of \d+)", _PAGES["docs/s3-compatibility.md"])
 
     assert score is not None
-    assert score.group() in _PAGES["README.md"]
+    assert score.group(1) in _PAGES["README.md"]
 
 
 def test_the_page_of_settings_is_what_the_server_obeys() -> None:
@@ -221,7 +221,7 @@ def test_the_generated_references_are_up_to_date() -> None:
         path.name for path, text in reference_pages.pages().items() if path.read_text() != text
     ]
 
-    assert outdated == [], "run `python -m tests.reference_pages`"
+    assert outdated == [], "run `make docs-pages`"
 
 
 def test_the_page_of_the_admin_api_has_each_of_its_requests() -> None:

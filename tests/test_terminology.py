@@ -1,0 +1,50 @@
+"""The manual uses the standard terms of its field."""
+
+import re
+from pathlib import Path
+
+from tests.markdown_text import prose
+
+_ROOT = Path(__file__).parent.parent
+
+_REPLACED_TERMS = {
+    r"anew": "again",
+    r"mend(s|ed|ing)?": "fix or repair",
+    r"unless said": "by default",
+    r"for want of": "because of a lack of",
+    r"(no|more|free|add|takes?) room": "space",
+    r"(is|are) answered": "returns",
+    r"the way back": "rollback",
+    r"one after the other": "one at a time, or rolling",
+    r"refit\w*": "re-encode",
+    r"users? below an account": "IAM user",
+    r"key services?": "KMS",
+    r"passing trouble": "transient error",
+}
+_PAGES_TO_REWRITE = {
+    "deploy-aws.md",
+    "deploy-hosts.md",
+    "deploy-kubernetes.md",
+    "deploy.md",
+    "kits.md",
+    "monitoring.md",
+    "permissions.md",
+}
+"""These pages still use replaced terms. Remove a page from this set when you rewrite it."""
+
+_CODE_AND_LINK_TARGETS = re.compile(r"`[^`]*`|\]\([^)]*\)|<a id=[^>]*>")
+
+
+def test_pages_do_not_use_replaced_terms() -> None:
+    found = []
+    for page in (*_ROOT.glob("*.md"), *_ROOT.glob("docs/**/*.md")):
+        if page.name in _PAGES_TO_REWRITE:
+            continue
+        text = " ".join(_CODE_AND_LINK_TARGETS.sub("", prose(page.read_text())).split())
+        found += [
+            f"{page.relative_to(_ROOT)}: replace '{match.group()}' with '{replacement}'"
+            for term, replacement in _REPLACED_TERMS.items()
+            if (match := re.search(rf"\b{term}\b", text, re.IGNORECASE))
+        ]
+
+    assert found == []

@@ -28,7 +28,6 @@ _PAGES_TO_REWRITE = {
     "deploy.md",
     "kits.md",
     "monitoring.md",
-    "permissions.md",
 }
 """These pages still use replaced terms. Remove a page from this set when you rewrite it."""
 

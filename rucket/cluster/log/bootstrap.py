@@ -39,7 +39,7 @@ def choose_founder(greetings: Sequence[Greeting], node_count: int) -> tuple[str,
         return "", (
             f"no cluster is formed: {_listed(lost)} belonged to one and lost its journal. Start "
             "the other nodes of that cluster with their data. If none of them has any, see “When "
-            "a majority is lost for good” in cluster.md"
+            "a majority is lost for good” in disaster-recovery.md"
         )
     if len(greetings) < node_count:
         return "", ""

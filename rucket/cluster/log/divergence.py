@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from rucket.ports.log import LogEntry
     from rucket.ports.tasks import Tasks
 
-_MANUAL: Final = "See “A node with a different history” in cluster.md"
+_MANUAL: Final = "See “A node with a different history” in disaster-recovery.md"
 
 _logger = logging.getLogger(__name__)
 

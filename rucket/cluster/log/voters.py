@@ -181,7 +181,7 @@ def _how_to_regain_quorum(voters: AbstractSet[str], here: AbstractSet[str]) -> s
         )
     if down := sorted(absent - running):
         return f"{advice}. Start {' or '.join(down)} with its data, or check the network"
-    return f"{advice}. See “When a majority is lost for good” in cluster.md"
+    return f"{advice}. See “When a majority is lost for good” in disaster-recovery.md"
 
 
 def majority_lost(

@@ -1,4 +1,4 @@
-"""Run scenarios against a server, and judge it."""
+"""Run chaos scenarios against a server and verify its guarantees."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ _BUSY_SHARE = 3.0
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """0 if every scenario holds, 1 if one doesn't, 2 if it could not be judged."""
+    """Return 0 if every scenario passes, 1 if any fails, or 2 if there is no verdict."""
     return run_command(_parser(), arguments)
 
 
@@ -84,13 +84,13 @@ def _run(options: argparse.Namespace) -> int:
             except PlatformError as error:
                 if len(seeds) == 1:
                     raise
-                has_failed = True  # the others are worth something without it
+                has_failed = True  # The results of the remaining runs are still useful.
                 one = Judged(drawn, seed, skipped=f"it came to no verdict: {error}")
             judged.append(one)
             _say(one)
     name = target.name if target is not None else "Rucket"
     files = report_files(name, started, time.monotonic() - started_s, judged)
-    # Said first: it is known, even if the report can't be written.
+    # Print the summary first, in case writing the report fails.
     said = f"seed {seeds[0]}" if len(seeds) == 1 else f"seeds {seeds[0]} to {seeds[-1]}"
     print(f"{summary(judged)} ({said})", flush=True)
     write_folder(options.report, files)
@@ -103,14 +103,14 @@ def _run(options: argparse.Namespace) -> int:
 
 
 def _drawn(scenario: Scenario, seed: int, member_count: int) -> Scenario:
-    """The scenario, with the faults of the seed where each has its own."""
+    """Generate the scenario's faults from `seed` if the scenario is randomized."""
     if scenario.draw is None:
         return scenario
     return scenario.draw(scenario, seed, member_count, can_meet)
 
 
 def _shortened(scenario: Scenario) -> Scenario:
-    """The short form of the scenario, if it has one."""
+    """Return the short form of the scenario, if it has one."""
     if scenario.rebalance is None:
         return scenario
     return replace(scenario, rebalance=scenario.rebalance.shortened())
@@ -121,7 +121,7 @@ def _chosen(names: Sequence[str]) -> list[Scenario]:
     if unknown := [name for name in names if name not in known and name != _ALL]:
         raise ChaosError(f"there is no scenario {unknown[0]}; there are {', '.join(known)}")
     if _ALL in names:
-        # Hosts and pods are broken only on request.
+        # Host and pod scenarios run only when they are named explicitly.
         return [one for one in SCENARIOS if not one.breaks_stack or one.name in names]
     return [known[name] for name in names]
 
@@ -146,7 +146,7 @@ def _deployed_stage(
     chosen: Sequence[Scenario],
     progress: Progress,
 ) -> Stage | None:
-    """The stack, with the hosts and pods to break; where it keeps data, the user is asked."""
+    """Return a stage for the deployed stack. Asks for confirmation if the stack keeps its data."""
     if target is None or options.stack is None:
         return None
     needs = {need for scenario in chosen for need in scenario.needs}
@@ -160,10 +160,10 @@ def _deployed_stage(
 
 
 def _confirm(stack: str, hosts: Sequence[str]) -> None:
-    """Go on if the person at the terminal says so.
+    """Ask the user to confirm fault injection on a stack that keeps its data.
 
     Raises:
-        ChaosError: Nobody does.
+        ChaosError: The user did not confirm, or stdin is not a terminal.
     """
     about = f"stack {stack} keeps its data (data: keep), and {', '.join(hosts)} would be broken"
     if not sys.stdin.isatty():
@@ -235,7 +235,7 @@ def _say(one: Judged) -> None:
 
 
 def _seeds(text: str) -> range:
-    """One seed, or all from one to another."""
+    """Parse a single seed (`7`) or an inclusive range of seeds (`1..50`)."""
     first, dots, last = text.partition("..")
     with suppress(ValueError):
         if seeds := range(int(first), int(last if dots else first) + 1):

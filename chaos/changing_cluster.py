@@ -22,7 +22,7 @@ _STEP_TIMEOUT_S = 90.0
 
 
 class ChangingCluster:
-    """The running nodes, and those that join later.
+    """Controls the running nodes of a cluster and the nodes that join later.
 
     Attributes:
         targets: The nodes that have been started.
@@ -47,10 +47,10 @@ class ChangingCluster:
         return {server.plan.name: server.log for server in self._servers[: len(self.targets)]}
 
     def await_healthy(self) -> None:
-        """Wait until the nodes have agreed on a placement, and each reaches all others.
+        """Wait until the nodes have agreed on a placement and can all reach each other.
 
         Raises:
-            ChaosError: That took too long.
+            ChaosError: The wait timed out.
         """
         if not self._await("all nodes to reach each other", self._is_healthy):
             raise ChaosError(f"The cluster did not form: {self.problems[-1]}")
@@ -93,7 +93,7 @@ class ChangingCluster:
             except AdminApiError as error:
                 if error.status != HTTPStatus.NOT_FOUND:
                     raise
-                # The restart still happens, so that the other verdicts can judge an old release.
+                # Restart anyway, so that the remaining checks can run against an old release.
                 problem = "the server has no /_cluster/ok-to-stop, so restarts were not gated"
                 if problem not in self.problems:
                     self.problems.append(problem)

@@ -1,4 +1,7 @@
-"""Planned operations that make a cluster move data. They are scheduled like faults, and stay."""
+"""Planned operations that make a cluster move data.
+
+They are scheduled like faults, but are never reverted.
+"""
 
 from __future__ import annotations
 

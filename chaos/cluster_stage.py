@@ -1,4 +1,4 @@
-"""A cluster of our own, with a proxy in each way between its members, and one before each."""
+"""Starts a local cluster with a proxy on every link and in front of every node."""
 
 from __future__ import annotations
 
@@ -27,10 +27,10 @@ _HOST = "127.0.0.1"
 
 @contextmanager
 def own_cluster_stage(scenario: Scenario, toxiproxy: Path, member_count: int) -> Iterator[Stage]:
-    """Fresh members for one scenario.
+    """Start a fresh cluster for a scenario.
 
-    Members know each other by the addresses of proxies, each its own ones: so a way can be cut in
-    one direction, or for one member alone.
+    Each node reaches its peers through a separate set of proxies, so a link can be cut in a single
+    direction or for a single node.
     """
     with ExitStack() as stack:
         proxies = stack.enter_context(run_toxiproxy(toxiproxy))

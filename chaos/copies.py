@@ -1,4 +1,4 @@
-"""Whether a cluster ends up with enough copies of everything, so that any two may be lost next."""
+"""Checks that a cluster ends a scenario with enough replicas to lose any two nodes."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ _PAUSE_S = 1.0
 
 @dataclass(frozen=True, slots=True)
 class SpareCopies:
-    """What was found.
+    """The result of the redundancy check.
 
     Attributes:
-        after_s: How long after the last reads there were enough; at most, since members are asked
-            now and then.
-        lacking: What there was too little of when time was up; empty if nothing was.
+        after_s: Time from the final reads until there were enough replicas. This is an upper
+            bound, because the nodes are polled.
+        lacking: The data that was still unreadable at the timeout. Empty if the check passed.
     """
 
     after_s: float
@@ -44,11 +44,14 @@ def await_spare_copies(
     bucket: str,
     shown: Mapping[str, Mapping[str, str | None]],
 ) -> SpareCopies:
-    """Cut each member's ways to the bytes of two others, and read all from it; join them, and try
-    again as long as something is missing.
+    """Wait until every object is readable with any two nodes unavailable.
+
+    Each round cuts every node's blob links to two peers, reads all objects through that node and
+    restores the links. Rounds repeat while any object is unreadable.
     """
     started_s = time.monotonic()
-    distances = list(range(1, len(directs) // 2 + 1))  # any two are so far apart in the circle
+    # Ring distances that cover every pair of nodes.
+    distances = list(range(1, len(directs) // 2 + 1))
     while True:
         lacking = _lacking(group, directs, bucket, shown, distances[0])
         after_s = time.monotonic() - started_s
@@ -56,7 +59,7 @@ def await_spare_copies(
             distances.pop(0)
         if not distances or after_s > _TIMEOUT_S:
             return SpareCopies(after_s, lacking)
-        time.sleep(_PAUSE_S)  # they find each other again
+        time.sleep(_PAUSE_S)  # Let the nodes reconnect.
 
 
 def _lacking(
@@ -66,8 +69,9 @@ def _lacking(
     shown: Mapping[str, Mapping[str, str | None]],
     distance: int,
 ) -> str:
-    """The first thing that can't be read without two members, for all pairs that are so far apart:
-    each is missing for one reader.
+    """Describe the first object that is unreadable when two nodes are unavailable.
+
+    Tests every pair of nodes that are `distance` apart in the ring, each from a different reader.
     """
     count = len(directs)
     lost = [((number + 1) % count, (number + 1 + distance) % count) for number in range(count)]
@@ -81,7 +85,7 @@ def _lacking(
 
 
 def _missing(direct: S3Client, bucket: str, shown: Mapping[str, str | None]) -> str:
-    """The first key of which a member doesn't show the bytes that it showed before."""
+    """Return the first key for which the node no longer serves the bytes that it served before."""
     for key, write_id in shown.items():
         found = None
         if write_id is None:

@@ -1,4 +1,4 @@
-"""Two regions of our own that hold the same, with proxies between them and before them."""
+"""Starts two local replicating regions, with proxies between them and in front of them."""
 
 from __future__ import annotations
 
@@ -34,13 +34,14 @@ _TIMEOUT_S = 30.0
 
 @contextmanager
 def own_deployment_stage(scenario: Scenario, toxiproxy: Path) -> Iterator[Stage]:
-    """Fresh regions for one scenario. They know each other by the addresses of proxies."""
+    """Start fresh regions for a scenario. The regions reach each other through proxies."""
     with ExitStack() as stack:
         proxies = stack.enter_context(run_toxiproxy(toxiproxy))
         ways: dict[tuple[int, int], tuple[Proxy, ...]] = {}
 
         def forward(receiver: int, from_port: int, to_port: int) -> None:
-            # All regions have the same list of addresses: with two, each way is one region's alone.
+            # All regions share the same address list. With only two regions, each proxy still has a
+            # single sender.
             ways[1 - receiver, receiver] = (proxies.proxy_to(_HOST, to_port, from_port),)
 
         all_own = [stack.enter_context(surroundings(scenario)) for _ in range(_REGION_COUNT)]
@@ -72,9 +73,10 @@ def own_deployment_stage(scenario: Scenario, toxiproxy: Path) -> Iterator[Stage]
 
 @contextmanager
 def _front(endpoints: Sequence[str]) -> Iterator[str]:
-    """The one endpoint of regions, the nearest first.
+    """Run a load balancer for the regions, which are listed nearest first.
 
-    It leads to the servers themselves: a proxy would take connections for one that is dead.
+    The load balancer connects directly to the servers, because a proxy would accept connections on
+    behalf of a dead server.
     """
     (port,) = find_free(_HOST, 1)
     command = [sys.executable, "-m", "rucket_platform.front", "--bind", f"{_HOST}:{port}"]

@@ -1,4 +1,4 @@
-"""Faults whose members are found when they begin, so that many of them can go on at a time."""
+"""Faults that select their target nodes when they start, so that many can run concurrently."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ if TYPE_CHECKING:
 
 
 class Part(StrEnum):
-    """What of a member a fault needs for itself: of two, one would put right the other's."""
+    """The part of a node that a fault needs exclusively.
+
+    If two faults shared a part, clearing either fault would clear both.
+    """
 
     SERVER = "server"
     NETWORK = "network"
@@ -27,10 +30,10 @@ class Part(StrEnum):
 
 
 class Broken:
-    """What is wrong at the moment, for all faults of a run.
+    """Tracks the active faults of a run.
 
     Args:
-        lost_disks_max: How many members may have lost their disks and not be filled again.
+        lost_disks_max: The maximum number of nodes that may await backfill after a disk loss.
     """
 
     def __init__(self, lost_disks_max: int) -> None:
@@ -40,7 +43,9 @@ class Broken:
         self._lost_disks_max = lost_disks_max
 
     def take(self, wanted: Iterable[int], part: Part, count_max: int) -> tuple[int, ...]:
-        """Those of the wanted members, the first ones first, whose part is well: it isn't now."""
+        """Reserve `part` on the first `count_max` wanted nodes where it is free, and return
+        them.
+        """
         with self._lock:
             free = [number for number in wanted if (number, part) not in self._parts]
             taken = tuple(sorted(free[:count_max]))
@@ -48,16 +53,16 @@ class Broken:
         return taken
 
     def give_back(self, members: Iterable[int], part: Part) -> None:
-        """Their part is well again."""
+        """Release `part` on the given nodes."""
         with self._lock:
             self._parts.difference_update((number, part) for number in members)
 
     def lose_disk(self, member: int, is_filled: Callable[[int], bool]) -> bool:
-        """Whether a cluster bears that this one loses its disk now; then it counts as lost.
+        """Record a disk loss on a node if the cluster can tolerate it, and return whether it can.
 
         Args:
-            member: It.
-            is_filled: Whether one that has lost its disk before has everything again.
+            member: The node that would lose its disk.
+            is_filled: Returns whether a node that lost its disk earlier has finished its backfill.
         """
         with self._lock:
             self._lost_disks = {lost for lost in self._lost_disks if not is_filled(lost)}
@@ -69,15 +74,15 @@ class Broken:
 
 @dataclass(slots=True)
 class Drawn:
-    """A fault as a plan has it.
+    """A fault in a random plan.
 
     Attributes:
-        make: The fault, once it is known whom it meets.
-        whom: Whoever it is when it begins.
-        order: All members; of several that will do, the first ones are met.
-        part: What it takes of them.
-        broken: The same for all faults of a run.
-        loses_disk: Whether the one that it meets has to be filled again.
+        make: Creates the fault once its target nodes are known.
+        whom: The target selector, which is resolved when the fault starts.
+        order: All nodes in order of preference, for when several match.
+        part: The part of each target node that the fault reserves.
+        broken: The state shared by all faults of the run.
+        loses_disk: Whether the target node needs a backfill afterwards.
     """
 
     make: Callable[[Whom | Members], Fault]
@@ -90,16 +95,16 @@ class Drawn:
 
     @property
     def name(self) -> str:
-        """As planned, and whom it has met where that isn't said by it."""
+        """The planned name, followed by the affected nodes if they differ from the selector."""
         planned = self.make(self.whom).name
         met = Members(self._met)
         return planned if not self._met or met == self.whom else f"{planned} ({met})"
 
     def begin(self, stage: Stage) -> None:
-        """Let it go wrong at those for whom nothing of that kind is wrong yet.
+        """Inject the fault on the matching nodes that have no fault of the same kind.
 
         Raises:
-            NobodyLeft: There is none at the moment.
+            NobodyLeft: No such node is currently available.
         """
         wanted = tuple(self._wanted(stage.group))
         count_max = len(wanted) if isinstance(self.whom, Members) or self.whom is Whom.ALL else 1
@@ -113,7 +118,7 @@ class Drawn:
         self.make(Members(met)).begin(stage)
 
     def end(self, stage: Stage) -> None:
-        """Put it right there."""
+        """Clear the fault and release the affected nodes."""
         try:
             self.make(Members(self._met)).end(stage)
         finally:

@@ -1,4 +1,4 @@
-"""What can keep a scenario from being judged."""
+"""Errors that prevent a scenario from reaching a verdict."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ from rucket_platform.errors import PlatformError
 
 
 class ChaosError(PlatformError):
-    """A scenario can't be run as asked; the text says what to do."""
+    """A scenario cannot run as requested. The message explains what to do."""
 
 
 class NobodyLeft(ChaosError):
-    """A fault finds nobody whom it could meet now."""
+    """No node is currently available as the target of a fault."""

@@ -1,4 +1,4 @@
-"""One scenario, from a stage to a verdict."""
+"""Runs a scenario on a stage and evaluates the result."""
 
 from __future__ import annotations
 
@@ -41,13 +41,13 @@ _READY_TIMEOUT_S = 60.0
 
 @dataclass(frozen=True, slots=True)
 class Judged:
-    """A scenario that was run.
+    """The result of a scenario.
 
     Attributes:
-        skipped: Why it could not be; empty if it was.
-        logs: What the nodes of a cluster have written that broke a promise, by their names.
-        busy_share: How many processes wanted each core in the last minute, on average: where it is
-            far above 1, servers start and answer late for that reason.
+        skipped: The reason why the scenario was skipped. Empty if it ran.
+        logs: The log of each cluster node, by name, if a guarantee was violated.
+        busy_share: The one-minute load average per core. A value far above 1 explains slow
+            starts and slow responses.
     """
 
     scenario: Scenario
@@ -61,7 +61,7 @@ class Judged:
 
     @property
     def passed(self) -> bool:
-        """Whether every promise was kept."""
+        """Whether every guarantee held."""
         return bool(self.verdicts) and all(verdict.kept for verdict in self.verdicts)
 
 
@@ -75,20 +75,20 @@ def play(
     """Run a scenario on a stage.
 
     Args:
-        scenario: What happens.
-        stage: What it happens to.
-        seed: Repeats what clients choose.
-        progress: Is told what is left behind.
-        hear: Is told of each planned fault once it is over, with all requests that have ended.
+        scenario: The faults and the load.
+        stage: The system under test.
+        seed: Makes the clients' random choices reproducible.
+        progress: Receives warnings about data that could not be cleaned up.
+        hear: Called after each planned fault ends, with all requests completed so far.
 
     Raises:
-        FaultError: Something could not be broken or mended, or the proxy is gone; nothing was
-            judged.
-        ChaosError: The server was not fit for a run to begin with, or never came back.
+        FaultError: A fault could not be injected or cleared, or a proxy has died. There is no
+            verdict.
+        ChaosError: The server was unusable at the start, or never came back.
     """
     bucket = f"chaos-{secrets.token_hex(6)}"
     connection = stage.target.connection()
-    # A cluster that others run is judged by its first node.
+    # An external cluster is tested through its first node only.
     endpoints = stage.target.endpoints[: len(stage.proxies) or None]
     directs = [connect(connection, endpoint) for endpoint in endpoints]
     direct = directs[0]
@@ -152,7 +152,7 @@ def _judged(
                 look_before_mending,
                 lambda event: hear(event, tuple(clients.notes.attempts)),
             )
-        # What takes longer than planned, such as a start, takes nothing from the calm after it.
+        # Keep the full fault-free period even if a step, such as a restart, ran late.
         calm_s = scenario.duration_s - max(planned.end_s for planned in scenario.faults)
         _sleep_until(clients, max(event.end_s for event in events) + calm_s)
         stage.check()
@@ -165,12 +165,12 @@ def _judged(
             return True
         return False
 
-    with suppress(WaitTimeout):  # the last reads then tell what is wrong
+    with suppress(WaitTimeout):  # The final reads will report the problem.
         wait_until(answers, timeout_s=_READY_TIMEOUT_S, what="the server to answer again")
     load = scenario.load
     if Need.DEPLOYMENT in scenario.needs:
         clients.notes.sameness = await_sameness(directs, bucket, scenario.hypothesis.same_s_max)
-        load = replace(load, keeps_versions=False)  # all have been read by now
+        load = replace(load, keeps_versions=False)  # All versions have been read already.
     if watched is not None:  # Nodes may have joined.
         directs = [connect(connection, target.endpoint) for target in stage.cluster.targets]
     for direct in directs:
@@ -201,7 +201,7 @@ def _node_logs(scenario: Scenario, stage: Stage) -> dict[str, bytes]:
 
 
 def _refusal_of_versions(client: S3Client, bucket: str) -> str:
-    """Let a bucket keep versions; returns why it doesn't, empty if it does."""
+    """Enable versioning on a bucket. Returns the reason for a failure, or an empty string."""
     try:
         client.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
         answer = client.put_object(Bucket=bucket, Key="kept")
@@ -219,9 +219,10 @@ def _carry_out(
     before_mending: Callable[[Fault], None] = lambda _: None,
     hear: Callable[[Event], None] = lambda _: None,
 ) -> list[Event]:
-    """Begin and end each fault in time; whatever happens, none is left begun.
+    """Inject and clear each fault on schedule. All faults are cleared even after an error.
 
-    If one takes longer to end than planned, those that follow come so much later.
+    If clearing a fault takes longer than planned, the following steps are delayed by the same
+    amount.
     """
     steps = sorted(
         [(planned.start_s, 0, number) for number, planned in enumerate(scenario.faults)]

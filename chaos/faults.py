@@ -1,4 +1,4 @@
-"""What can be done to a stage, and undone."""
+"""Reversible faults for a single server."""
 
 from __future__ import annotations
 
@@ -17,84 +17,86 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Network:
-    """Toxics between clients and server."""
+    """Applies Toxiproxy toxics between the clients and the server."""
 
     name: str
     toxics: tuple[Toxic, ...]
 
     def begin(self, stage: Stage) -> None:
-        """Add them."""
+        """Add the toxics."""
         for toxic in self.toxics:
             stage.proxy.add(toxic)
 
     def end(self, stage: Stage) -> None:
-        """Remove them."""
+        """Remove the toxics."""
         for toxic in self.toxics:
             stage.proxy.remove(toxic)
 
 
 @dataclass(frozen=True, slots=True)
 class Unreachable:
-    """Connections are closed, new ones refused."""
+    """Closes existing connections and refuses new connections."""
 
     name: str = "down"
 
     def begin(self, stage: Stage) -> None:
-        """Close."""
+        """Disable the proxy."""
         stage.proxy.set_up(is_up=False)
 
     def end(self, stage: Stage) -> None:
-        """Open."""
+        """Enable the proxy."""
         stage.proxy.set_up(is_up=True)
 
 
 @dataclass(frozen=True, slots=True)
 class KillAll:
-    """kill -9 of the whole server; it is started again when the fault ends."""
+    """Kills all server processes with SIGKILL. The server restarts when the fault ends."""
 
     name: str = "kill -9 of all"
 
     def begin(self, stage: Stage) -> None:
-        """Kill."""
+        """Kill the server."""
         kill_group(stage.pid)
 
     def end(self, stage: Stage) -> None:
-        """Start."""
+        """Restart the server."""
         stage.start_server()
 
 
 @dataclass(frozen=True, slots=True)
 class LoseDisk:
-    """kill -9, and all that the server has stored is gone; it starts with nothing."""
+    """Kills the server and deletes its data, so that it restarts with an empty disk."""
 
     name: str = "disk lost"
 
     def begin(self, stage: Stage) -> None:
-        """Kill, and remove."""
+        """Kill the server and delete its data."""
         kill_group(stage.pid)
         stage.lose_data()
 
     def end(self, stage: Stage) -> None:
-        """Start."""
+        """Restart the server."""
         stage.start_server()
 
 
 @dataclass(frozen=True, slots=True)
 class RestoreSnapshot:
-    """kill -9, and the server goes on; later it is killed again, and starts with what it had
-    stored the first time.
+    """Rolls a server back to an earlier copy of its data directory.
+
+    The server is killed to take the copy and then keeps running. When the fault ends, the server is
+    killed again and restarts from the copy.
     """
 
     name: str = "started from an old copy"
 
     def begin(self, stage: Stage) -> None:
-        """Kill, copy, and start."""
+        """Kill the server, copy its data and restart it."""
         kill_group(stage.pid)
         stage.copy_data()
         stage.start_server()
 
     def end(self, stage: Stage) -> None:
-        """Kill, and start from the copy."""
+        """Kill the server and restart it from the copy."""
         kill_group(stage.pid)
         stage.restore_data()
         stage.start_server()
@@ -102,112 +104,114 @@ class RestoreSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class DamageLog:
-    """kill -9, and the server can't read its log any more."""
+    """Kills the server and corrupts its log."""
 
     name: str = "log damaged"
 
     def begin(self, stage: Stage) -> None:
-        """Kill, and damage."""
+        """Kill the server and corrupt its log."""
         kill_group(stage.pid)
         stage.damage_log()
 
     def end(self, stage: Stage) -> None:
-        """Start."""
+        """Restart the server."""
         stage.start_server()
 
 
 @dataclass(frozen=True, slots=True)
 class KillOne:
-    """kill -9 of one process of a role: the server has to bring it back by itself."""
+    """Kills a single process of the given role. The server must restart that process itself."""
 
     role: Role
 
     @property
     def name(self) -> str:
-        """In a few words."""
+        """The label on the timeline."""
         return f"kill -9 {self.role}"
 
     def begin(self, stage: Stage) -> None:
-        """Kill."""
+        """Send SIGKILL to the process."""
         send_to_one(stage.pid, self.role, signal.SIGKILL)
 
     def end(self, stage: Stage) -> None:
-        """Nothing: bringing it back is the server's matter."""
+        """Do nothing, because the server is responsible for restarting the process."""
 
 
 @dataclass(frozen=True, slots=True)
 class Pause:
-    """SIGSTOP of all processes of a role, as a stalled machine or a debugger would."""
+    """Suspends all processes of a role with SIGSTOP, like a stalled machine or a debugger."""
 
     role: Role
 
     @property
     def name(self) -> str:
-        """In a few words."""
+        """The label on the timeline."""
         return f"SIGSTOP {self.role}"
 
     def begin(self, stage: Stage) -> None:
-        """Stop them."""
+        """Suspend the processes."""
         for process in members(stage.pid, self.role):
             process.suspend()
 
     def end(self, stage: Stage) -> None:
-        """Let them go on."""
+        """Resume the processes."""
         for process in members(stage.pid, self.role):
             process.resume()
 
 
 @dataclass(frozen=True, slots=True)
 class DiskFull:
-    """All room on the server's disk is taken."""
+    """Uses up all free space on the server's disk."""
 
     name: str = "disk full"
 
     def begin(self, stage: Stage) -> None:
-        """Fill it."""
+        """Fill the disk."""
         stage.disk.fill()
 
     def end(self, stage: Stage) -> None:
-        """Give the room back."""
+        """Free the space."""
         stage.disk.free()
 
 
 @dataclass(frozen=True, slots=True)
 class DiskSlow:
-    """The server's disk takes few writes a second."""
+    """Limits the server's disk to a few writes per second."""
 
     writes_per_s: int
 
     @property
     def name(self) -> str:
-        """In a few words."""
+        """The label on the timeline."""
         return f"{self.writes_per_s} writes/s"
 
     def begin(self, stage: Stage) -> None:
-        """Slow it down."""
+        """Throttle the disk."""
         pids = [process.pid for process in members(stage.pid, Role.GROUP)]
         stage.loop_disk.slow_down(pids, self.writes_per_s)
 
     def end(self, stage: Stage) -> None:
-        """Let it be as fast as before."""
+        """Remove the throttle."""
         stage.loop_disk.speed_up()
 
 
 @dataclass(frozen=True, slots=True)
 class DiskReadOnly:
-    """The kernel takes the server's disk read-only, as it does with one that reports errors; it is
-    repaired, and the server started again, when the fault ends.
+    """Makes the kernel remount the server's disk read-only, as it does after disk errors.
+
+    When the fault ends, the disk is repaired and the server restarts.
     """
 
     name: str = "disk read-only"
 
     def begin(self, stage: Stage) -> None:
-        """Let it fail."""
+        """Make the disk fail."""
         stage.loop_disk.fail()
 
     def end(self, stage: Stage) -> None:
-        """End the server, repair the disk, and start again."""
-        with suppress(FaultError):  # it has ended by itself, which the clients have noted
+        """Kill the server, repair the disk and restart the server."""
+        # The server has already exited, and the clients have recorded that.
+        with suppress(FaultError):
             kill_group(stage.pid)
         stage.loop_disk.repair()
         stage.start_server()
@@ -215,19 +219,19 @@ class DiskReadOnly:
 
 @dataclass(frozen=True, slots=True)
 class ClockJump:
-    """The server's clock is off."""
+    """Shifts the server's clock by an offset."""
 
     offset_s: int
 
     @property
     def name(self) -> str:
-        """In a few words."""
+        """The label on the timeline."""
         return f"clock {self.offset_s:+} s"
 
     def begin(self, stage: Stage) -> None:
-        """Jump."""
+        """Apply the offset."""
         stage.set_clock(self.offset_s)
 
     def end(self, stage: Stage) -> None:
-        """Jump back."""
+        """Restore the clock."""
         stage.set_clock(0)

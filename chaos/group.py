@@ -1,5 +1,6 @@
-"""The nodes of a cluster, or the regions of a deployment: each a stage of its own, and the links
-between them.
+"""The nodes of a cluster or the regions of a deployment, and the links between them.
+
+Each node or region is a member of the group and has a separate stage.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ _NEVER_MS = 3_600_000
 
 
 class Whom(StrEnum):
-    """Whom a fault meets; who that is, is found out when it begins."""
+    """Selects the target of a fault by role. The role is resolved when the fault starts."""
 
     LEADER = "leader"
     FOLLOWER = "follower"
@@ -50,22 +51,22 @@ class Whom(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Members:
-    """Whom a fault meets, by their numbers, whoever leads."""
+    """Selects the targets of a fault by member number, regardless of role."""
 
     numbers: tuple[int, ...]
 
     def __str__(self) -> str:
-        """Their names."""
+        """Return the member names, separated by commas."""
         return ", ".join(map(member_name, self.numbers))
 
 
 def member_name(number: int) -> str:
-    """What the others know a member by."""
+    """Return the node name for a zero-based member number."""
     return f"node-{number + 1}"
 
 
 class _Way:
-    """All that one member says to another one, over connections of either."""
+    """All traffic from one member to another, regardless of which side opened the connection."""
 
     def __init__(self, courses: Iterable[tuple[Proxy, Stream]]) -> None:
         self._courses = tuple(courses)
@@ -74,13 +75,13 @@ class _Way:
         self._slowed_ms: int | None = None
 
     def slow_down(self, cause: int, delay_ms: int) -> None:
-        """For one more cause; the longest delay counts."""
+        """Add a delay for `cause`. The longest active delay applies."""
         with self._lock:
             self._delays_ms[cause] = delay_ms
             self._apply()
 
     def speed_up(self, cause: int) -> None:
-        """No longer for this cause."""
+        """Remove the delay for `cause`."""
         with self._lock:
             del self._delays_ms[cause]
             self._apply()
@@ -96,13 +97,13 @@ class _Way:
 
 
 class Links:
-    """The links between members: one from each to each other.
+    """The directed links between all pairs of members.
 
-    Several faults may be at work on one; who causes it tells them apart.
+    Several faults may affect the same link. The `cause` argument distinguishes them.
 
     Args:
-        proxies: By who connects and to whom. Between nodes of a cluster there are two: for metadata
-            and, the last one, for copies.
+        proxies: The proxies for each (client, server) pair. Cluster nodes have two: the first
+            carries metadata and the second carries blobs.
     """
 
     def __init__(self, proxies: Mapping[tuple[int, int], tuple[Proxy, ...]]) -> None:
@@ -116,30 +117,30 @@ class Links:
         }
 
     def withhold(self, sender: int, receiver: int, cause: int = 0) -> None:
-        """Let nothing that one says reach the other, whoever has connected.
+        """Hold back all traffic from `sender` to `receiver`, whichever side connected.
 
-        It arrives late, not never: as over a network that is whole again, connections go on that
-        nobody has given up meanwhile.
+        The traffic is delayed rather than dropped. As after a real network partition, connections
+        that have not timed out resume when the link is restored.
         """
         self.delay(sender, receiver, _NEVER_MS, cause)
 
     def delay(self, sender: int, receiver: int, delay_ms: int, cause: int = 0) -> None:
-        """Let what one says reach the other so much later."""
+        """Delay all traffic from `sender` to `receiver` by `delay_ms`."""
         self._ways[sender, receiver].slow_down(cause, delay_ms)
 
     def deliver(self, sender: int, receiver: int, cause: int = 0) -> None:
-        """End `withhold` or `delay`, as far as it was for this cause."""
+        """Undo the `withhold` or `delay` call that was made for `cause`."""
         self._ways[sender, receiver].speed_up(cause)
 
     def check(self) -> None:
-        """Return if all are there; see `Proxy.check`."""
+        """Verify that all proxies are still running. See `Proxy.check`."""
         for proxies in self._proxies.values():
             for proxy in proxies:
                 proxy.check()
 
     @contextmanager
     def without_copies(self, ways: Iterable[tuple[int, int]]) -> Iterator[None]:
-        """On these ways, from whom to whom, nobody gets bytes of objects from the other one."""
+        """Temporarily block blob transfers on the given (client, server) links."""
         cut = [self._proxies[way][-1] for way in ways]
         try:
             for copies in cut:
@@ -151,7 +152,7 @@ class Links:
 
 
 class Group(Generic[_MemberT]):
-    """What makes servers one store, or regions one deployment, as far as it can be broken."""
+    """The members and links of a cluster or a multi-region deployment, as fault targets."""
 
     def __init__(self, members: Sequence[_MemberT], links: Links) -> None:
         self.members = tuple(members)
@@ -160,10 +161,10 @@ class Group(Generic[_MemberT]):
         self._addresses: dict[int, str] = {}
 
     def choose(self, fault: str, whom: Whom | Members) -> tuple[int, ...]:
-        """The numbers of those that a fault meets; it is put right at the same ones.
+        """Resolve the targets of a fault, and record them so that the fault is cleared there.
 
         Raises:
-            FaultError, TargetError: Nobody leads.
+            FaultError, TargetError: The cluster has no leader.
         """
         everybody = tuple(range(len(self.members)))
         if isinstance(whom, Members):
@@ -174,22 +175,22 @@ class Group(Generic[_MemberT]):
             chosen = everybody[:1]
         else:
             leader = self._leader()
-            # The next one, so that it is another one each time that leadership moves on.
+            # Use the node after the leader, so that the choice changes with each new leader.
             follower = (leader + 1) % len(self.members)
             chosen = (leader if whom is Whom.LEADER else follower,)
         self._chosen[fault] = chosen
         return chosen
 
     def chosen(self, fault: str) -> tuple[int, ...]:
-        """Whom a fault has met."""
+        """Return the members that were selected for a fault."""
         return self._chosen[fault]
 
     def others(self, number: int) -> Iterator[int]:
-        """All but one."""
+        """Return the numbers of all members except `number`."""
         return (other for other in range(len(self.members)) if other != number)
 
     def leader_now(self) -> int | None:
-        """Who leads, as most of those say who answer at once; None if nobody can say."""
+        """Return the leader that most responsive nodes report, or None if no node reports any."""
         seen = Counter(
             record.name
             for records in self._ask_all(AdminClient.members)
@@ -202,14 +203,14 @@ class Group(Generic[_MemberT]):
         return next(number for number in range(len(self.members)) if member_name(number) == leader)
 
     def is_filled(self, number: int) -> bool:
-        """Whether a member has all that it should have, as anybody says who answers at once."""
+        """Return whether any responsive node reports that the member holds all its data."""
         return any(self._ask_all(lambda admin: admin.has_all(member_name(number))))
 
     def remove(self, number: int) -> None:
-        """Have a member leave, by any that answers.
+        """Start removing a node from the cluster, through any peer that responds.
 
         Raises:
-            TargetError: None does.
+            TargetError: No peer accepted the request.
         """
         name = member_name(number)
 
@@ -220,10 +221,10 @@ class Group(Generic[_MemberT]):
         self._ask_one(number, ask)
 
     def await_gone(self, number: int) -> None:
-        """Return when the others need nothing any more of a member that leaves.
+        """Wait until a leaving node has handed over its data and left the cluster.
 
         Raises:
-            WaitTimeout: They do for too long.
+            WaitTimeout: The node did not leave in time.
         """
         name = member_name(number)
 
@@ -236,12 +237,12 @@ class Group(Generic[_MemberT]):
         wait_until(is_gone, timeout_s=_LEAVING_TIMEOUT_S, what=f"{name} to leave")
 
     def add(self, number: int) -> None:
-        """Have one that has left belong to the cluster again."""
+        """Add a previously removed node back to the cluster."""
         name, address = member_name(number), self._addresses[number]
         self._ask_one(number, lambda admin: admin.add_node(name, address))
 
     def _ask_one(self, number: int, question: Callable[[AdminClient], _T]) -> _T:
-        """The answer of the first of the others that gives one."""
+        """Query the peers of node `number` in order, and return the first successful response."""
         problem = "no node was asked"
         for other in self.others(number):
             try:
@@ -251,7 +252,7 @@ class Group(Generic[_MemberT]):
         raise TargetError(f"no node can change the state of {member_name(number)}: {problem}")
 
     def _ask_all(self, question: Callable[[AdminClient], _T]) -> list[_T]:
-        """The answers of those who can be asked, and answer soon."""
+        """Query all members concurrently, and return the responses that arrive in time."""
 
         def ask(member: _MemberT) -> list[_T]:
             try:

@@ -1,4 +1,4 @@
-"""What can be done to the members of a group and to the links between them, and undone."""
+"""Reversible faults for the members of a group and the links between them."""
 
 from __future__ import annotations
 
@@ -19,29 +19,29 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class At:
-    """A fault of single servers, at some members; at the same time where they are several."""
+    """Applies a single-server fault to the selected members concurrently."""
 
     whom: Whom | Members
     fault: Fault
 
     @property
     def name(self) -> str:
-        """In a few words."""
+        """The label on the timeline."""
         return f"{self.whom}: {self.fault.name}"
 
     def begin(self, stage: Stage) -> None:
-        """Let it go wrong there."""
+        """Select the members and inject the fault."""
         chosen = stage.group.choose(self.name, self.whom)
         _at_once(self.fault.begin, [stage.group.members[number] for number in chosen])
 
     def end(self, stage: Stage) -> None:
-        """Put it right there."""
+        """Clear the fault on the selected members."""
         chosen = stage.group.chosen(self.name)
         _at_once(self.fault.end, [stage.group.members[number] for number in chosen])
 
 
 class Way(StrEnum):
-    """What doesn't arrive."""
+    """The direction in which a member's traffic is blocked."""
 
     BOTH = "cut off in both directions"
     OUT = "not heard"
@@ -50,29 +50,29 @@ class Way(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class CutOff:
-    """A member that the others can't reach, or that can't reach them. Clients reach all."""
+    """Partitions a member from its peers in one or both directions. Clients are unaffected."""
 
     whom: Whom | Members
     way: Way = Way.BOTH
 
     @property
     def name(self) -> str:
-        """In a few words."""
+        """The label on the timeline."""
         return f"{self.whom}: {self.way}"
 
     def begin(self, stage: Stage) -> None:
-        """Cut."""
+        """Cut the links."""
         stage.group.choose(self.name, self.whom)
         for sender, receiver, cause in self._courses(stage.group):
             stage.group.links.withhold(sender, receiver, cause)
 
     def end(self, stage: Stage) -> None:
-        """Join."""
+        """Restore the links."""
         for sender, receiver, cause in self._courses(stage.group):
             stage.group.links.deliver(sender, receiver, cause)
 
     def _courses(self, group: Group[Stage]) -> Iterator[tuple[int, int, int]]:
-        """Who isn't heard by whom, for the sake of which member."""
+        """Yield (sender, receiver, partitioned member) for each link to cut."""
         for number in group.chosen(self.name):
             for other in group.others(number):
                 if self.way is not Way.IN:
@@ -83,18 +83,18 @@ class CutOff:
 
 @dataclass(frozen=True, slots=True)
 class Far:
-    """A member whose messages take long, both ways."""
+    """Delays a member's traffic to and from its peers."""
 
     whom: Whom | Members
     delay_ms: int
 
     @property
     def name(self) -> str:
-        """In a few words."""
+        """The label on the timeline."""
         return f"{self.whom}: {self.delay_ms} ms away"
 
     def begin(self, stage: Stage) -> None:
-        """Slow down."""
+        """Add the delay."""
         group = stage.group
         for number in group.choose(self.name, self.whom):
             for other in group.others(number):
@@ -102,7 +102,7 @@ class Far:
                 group.links.delay(other, number, self.delay_ms, number)
 
     def end(self, stage: Stage) -> None:
-        """Be as fast as before."""
+        """Remove the delay."""
         group = stage.group
         for number in group.chosen(self.name):
             for other in group.others(number):
@@ -112,23 +112,23 @@ class Far:
 
 @dataclass(frozen=True, slots=True)
 class Remove:
-    """A healthy member is removed from the cluster, and comes back as a new one, with nothing."""
+    """Removes a healthy node from the cluster, then adds it back with an empty disk."""
 
     whom: Whom | Members
 
     @property
     def name(self) -> str:
-        """In a few words."""
+        """The label on the timeline."""
         return f"{self.whom}: removed"
 
     def begin(self, stage: Stage) -> None:
-        """Ask a member that stays."""
+        """Request the removal through a remaining node."""
         group = stage.group
         for number in group.choose(self.name, self.whom):
             group.remove(number)
 
     def end(self, stage: Stage) -> None:
-        """Once the others have all that it had."""
+        """Wait until the node has handed over its data, then wipe it and add it back."""
         group = stage.group
         for number in group.chosen(self.name):
             group.await_gone(number)
@@ -141,22 +141,22 @@ class Remove:
 
 @dataclass(frozen=True, slots=True)
 class Split:
-    """The cluster falls into parts, none of which has a majority."""
+    """Partitions the cluster so that no partition has a majority."""
 
     name: str = "split, no majority"
 
     def begin(self, stage: Stage) -> None:
-        """Split."""
+        """Cut the links between the partitions."""
         for sender, receiver in self._courses(stage.group):
             stage.group.links.withhold(sender, receiver)
 
     def end(self, stage: Stage) -> None:
-        """Join."""
+        """Restore the links."""
         for sender, receiver in self._courses(stage.group):
             stage.group.links.deliver(sender, receiver)
 
     def _courses(self, group: Group[Stage]) -> Iterator[tuple[int, int]]:
-        part_size = len(group.members) // 2  # of 3: one each; of 5: two, two and one
+        part_size = len(group.members) // 2  # Three nodes split 1+1+1, and five nodes split 2+2+1.
         for sender in range(len(group.members)):
             for receiver in group.others(sender):
                 if sender // part_size != receiver // part_size:
@@ -164,7 +164,7 @@ class Split:
 
 
 def _at_once(act: Callable[[Stage], None], members: list[Stage]) -> None:
-    """All are tried, whatever becomes of one: none may be left broken."""
+    """Run `act` on all members concurrently, so that a failure cannot leave the rest faulted."""
     with ThreadPoolExecutor(len(members)) as threads:
         acts = [threads.submit(act, member) for member in members]
     for one in acts:

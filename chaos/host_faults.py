@@ -1,4 +1,4 @@
-"""What can be done to the hosts of a deployed stack, and undone."""
+"""Reversible faults for the hosts of a deployed stack."""
 
 from __future__ import annotations
 
@@ -15,33 +15,33 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class BreakHost:
-    """The host of the node that leads when the fault begins."""
+    """Injects a fault on the host of the node that is the leader when the fault starts."""
 
     fault: HostFault
 
     @property
     def name(self) -> str:
-        """In a few words."""
+        """The label on the timeline."""
         return f"leader's host: {self.fault}"
 
     def begin(self, stage: Stage) -> None:
-        """Break it."""
+        """Inject the fault on the leader's host."""
         leader = leader_of(stage)
         host = next(host for host in stage.hosts if host.node == leader)
         stage.broken_host = host, host.harm(self.fault)
 
     def end(self, stage: Stage) -> None:
-        """Mend it, and wait for its node."""
+        """Clear the fault and wait until the node is ready."""
         assert stage.broken_host is not None, "it has begun"
         host, boot_id = stage.broken_host
         host.mend(self.fault, boot_id)
 
 
 def leader_of(stage: Stage) -> str:
-    """The name of the cluster's leader.
+    """Return the name of the cluster's leader.
 
     Raises:
-        FaultError: No node can name it.
+        FaultError: No node reports a leader.
     """
     for endpoint in stage.target.endpoints:
         try:

@@ -1,4 +1,4 @@
-"""Faults that begin and end in their own time, whatever becomes of the others."""
+"""Runs faults concurrently, each on an independent schedule."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ _PAUSE_S = 0.2
 
 
 def carry_out_overlapping(faults: Sequence[Planned], stage: Stage, clients: Clients) -> list[Event]:
-    """Begin and end all, each in a thread; on return, or if this is interrupted, all have ended.
+    """Run each fault in a separate thread. All faults are cleared on return or interruption.
 
-    A server that is started while others are missing waits for them, so none waits for another
-    one's end. A fault that finds nobody left begins later, or not at all.
+    A restarting server may wait for peers that are down, so no fault can wait for another fault to
+    end. A fault with no available target starts late or is skipped.
 
     Raises:
-        ChaosError: None has found anybody.
+        ChaosError: No fault found a target.
     """
     stopping = threading.Event()
 

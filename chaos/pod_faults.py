@@ -1,4 +1,4 @@
-"""What can be done to the pods of a deployed stack, and undone."""
+"""Reversible faults for the pods of a deployed stack."""
 
 from __future__ import annotations
 
@@ -14,21 +14,21 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class BreakPod:
-    """The pod of the node that leads when the fault begins."""
+    """Injects a fault into the pod of the node that is the leader when the fault starts."""
 
     fault: PodFault
 
     @property
     def name(self) -> str:
-        """In a few words."""
+        """The label on the timeline."""
         return f"leader's pod: {self.fault}"
 
     def begin(self, stage: Stage) -> None:
-        """Break it."""
+        """Inject the fault into the leader's pod."""
         leader = leader_of(stage)
         pod = next(pod for pod in stage.pods if pod.name == leader)
         stage.broken_pod.enter_context(pod.broken(self.fault))
 
     def end(self, stage: Stage) -> None:
-        """Mend it, and wait until it is ready."""
+        """Clear the fault and wait until the pod is ready."""
         stage.broken_pod.close()

@@ -1,4 +1,4 @@
-"""Scenarios as a report: a timeline of faults, latency and errors for each, and the verdicts."""
+"""Renders the chaos report, with a timeline of faults, latency and errors for each scenario."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 _FORMAT_VERSION = 1
 _POINTS_MAX = 3000
 _OVERVIEW = ("availability", "recovery", "a lost region")
-"""The promises whose figures differ from scenario to scenario; all are in its own section."""
+"""The guarantees shown in the overview table. Each scenario's section shows the full list."""
 _MS_PER_S = 1000
 _MENDING_SHOWN_S = 1.0
 
@@ -48,7 +48,7 @@ def report_files(
     judged: Sequence[Judged],
     more: Sequence[Section] = (),
 ) -> dict[str, str | bytes]:
-    """The files of a report; `more` comes first on its page."""
+    """Return the report's files by name. The sections in `more` appear at the top of the page."""
     return {
         "index.html": html(_report(target, started, duration_s, judged, more)),
         "results.json": _json(target, started, judged),
@@ -62,7 +62,7 @@ def report_files(
 
 
 def summary(judged: Sequence[Judged]) -> str:
-    """What it comes to, in a sentence."""
+    """Summarize the results in a sentence."""
     run = [one for one in judged if not one.skipped]
     failed = [one.scenario.name for one in run if not one.passed]
     skipped = len(judged) - len(run)
@@ -75,7 +75,7 @@ def summary(judged: Sequence[Judged]) -> str:
 
 
 def plan_lines(scenario: Scenario) -> list[str]:
-    """What goes wrong, at whom and from when to when, a line each."""
+    """Return a line for each planned fault, with its time span and target."""
     return [
         f"{planned.start_s:5.1f} to {planned.end_s:4.1f} s  {planned.fault.name}"
         for planned in scenario.faults
@@ -161,7 +161,7 @@ def _section(one: Judged) -> Section:
 
 
 def _bands(one: Judged) -> tuple[Band, ...]:
-    """Each fault, and the time that it took to put it right where that shows."""
+    """Return a chart band for each fault, and another for its repair if that took long enough."""
     bands: list[Band] = []
     for event in one.events:
         shows = event.end_s - event.mending_s > _MENDING_SHOWN_S
@@ -218,7 +218,7 @@ def _rate_chart(one: Judged) -> Chart:
 
 
 def _plan_table(one: Judged) -> Table:
-    """What was drawn, and what came of it."""
+    """Tabulate the randomly planned faults and their outcomes."""
     events = {id(event.planned): event for event in one.events}
     found = [(planned, events.get(id(planned))) for planned in one.scenario.faults]
     return Table(

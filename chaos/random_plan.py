@@ -1,4 +1,4 @@
-"""What goes wrong in a cluster, drawn from a seed: many things, several at a time."""
+"""Generates a random schedule of overlapping cluster faults from a seed."""
 
 from __future__ import annotations
 
@@ -22,26 +22,26 @@ if TYPE_CHECKING:
 
 FIRST_S = 4.0
 LAST_S = 18.0
-"""All faults begin and are to end between these."""
+"""All faults are scheduled to start and end between `FIRST_S` and `LAST_S`."""
 _COUNTS = range(7, 11)
 _CLOCK_OFFSETS_S = (-300, -30, 30, 300)
 _DELAYS_MS = (20, 100, 400)
 _SMALL_SIZES_BYTES = (100, 9_000, 60_000)
-"""What fits on the disks that are made to fail."""
+"""Object sizes that fit on the small disks used for disk faults."""
 _ALL_COPIES_FIRST: Mapping[str, Mapping[str, SettingValue]] = {"cluster": {"level": "durable"}}
 
 
 @dataclass(frozen=True, slots=True)
 class _Kind:
-    """A kind of fault.
+    """A kind of fault that a random plan can contain.
 
     Attributes:
-        weight: How often it is drawn, beside the others.
-        make: A fault of it, for whom it is to meet.
-        at_several: Whether it may meet several members at once.
-        longest_s: How long it may last.
-        need: What the machine has to be able to do for it.
-        loses_disk: Whether the one that it meets has to be filled again.
+        weight: The relative probability of this kind.
+        make: Returns a factory that creates the fault for given targets.
+        at_several: Whether the fault may affect several nodes at once.
+        longest_s: The maximum duration.
+        need: The machine capability that the fault requires.
+        loses_disk: Whether the target node needs a backfill afterwards.
     """
 
     weight: int
@@ -84,25 +84,25 @@ _KINDS = (
 def draw_plan(
     scenario: Scenario, seed: int, member_count: int, can: Callable[[Need], bool]
 ) -> Scenario:
-    """The scenario with the faults of a seed.
+    """Return a copy of the scenario with faults generated from `seed`.
 
     Args:
-        scenario: It.
-        seed: The same one draws the same plan.
-        member_count: Of the cluster.
-        can: Whether this machine has what a fault needs; one that can't be is left out, and the
-            others stay as they are.
+        scenario: The scenario to fill in.
+        seed: The same seed always produces the same plan.
+        member_count: The number of nodes in the cluster.
+        can: Returns whether this machine meets a requirement. Unsupported faults are omitted
+            without changing the rest of the plan.
     """
     choose = random.Random(f"{seed}/{member_count}")
-    # Two copies of what is new are durable before it is answered, or all three: of these, one less
-    # can be lost.
+    # A write is acknowledged once two replicas are durable, or all three at the `durable` level.
+    # The cluster can lose all but one of those replicas.
     has_all_copies = member_count > 3 and choose.random() < 0.5
     broken = Broken(lost_disks_max=2 if has_all_copies else 1)
     drawn = [_draw(choose, member_count, broken) for _ in range(choose.choice(_COUNTS))]
     faults = [(kind, planned) for kind, planned in drawn if kind.need is None or can(kind.need)]
     needs = {kind.need for kind, _ in faults if kind.need is not None}
     if Need.LOOP_DISK in needs:
-        needs.discard(Need.SMALL_DISK)  # it can be filled as well
+        needs.discard(Need.SMALL_DISK)  # A loop disk can be filled too.
     has_disk = needs & {Need.LOOP_DISK, Need.SMALL_DISK}
     return replace(
         scenario,

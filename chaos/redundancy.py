@@ -80,7 +80,7 @@ class TrackedObject:
         return _spare_count(blob, list(self._with_unresponsive(blob, down).values()))
 
     def record(self, blob: BlobLocation, down: Collection[str] = ()) -> None:
-        """Accept a location as the most recent one."""
+        """Record `blob` as the most recent location."""
         self._last_held = self._with_unresponsive(blob, down)
         self.last = blob
 

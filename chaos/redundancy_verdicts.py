@@ -17,11 +17,11 @@ if TYPE_CHECKING:
 
 
 def judge_redundancy(seen: Observations, change_problems: Sequence[str]) -> tuple[Verdict, ...]:
-    """One verdict for each promise about the watched objects.
+    """Return a verdict for each guarantee about the watched objects.
 
     Args:
-        seen: What was observed of them.
-        change_problems: What went wrong while the cluster was changed.
+        seen: The observations of the watched objects.
+        change_problems: The errors that occurred while the cluster was being changed.
     """
     count = len(seen.objects)
     incomplete = [f"{key}: {state}" for key, state in seen.incomplete.items()]

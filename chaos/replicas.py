@@ -1,4 +1,4 @@
-"""Whether all regions of a deployment end up with the same, and what a lost one had alone."""
+"""Checks that all regions converge, and finds the writes that a lost region had not replicated."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from mypy_boto3_s3.client import S3Client
 
     Picture = Mapping[str, object]
-    """What a region shows: the name of each thing, and all that is told of it."""
+    """A region's view of a bucket: the reported attributes of each entry, by name."""
 
     VersionName = tuple[str, str]
     """A key and a version id."""
@@ -32,21 +32,22 @@ _PAUSE_S = 0.25
 _READERS = 4
 _TOLD_LENGTH_MAX = 300
 _ERRORS = (BotoCoreError, ClientError, OSError)
-# Where an object came from, and has arrived, each region says for itself.
+# `ReplicationStatus` is local to each region, so it is expected to differ.
 _OF_THE_ANSWER = frozenset({"ResponseMetadata", "Body", "ReplicationStatus"})
-"""What a response has that isn't the object's."""
+"""Response fields that are excluded from the comparison."""
 
 
 @dataclass(frozen=True, slots=True)
 class Sameness:
-    """What was found once nobody wrote any more.
+    """The result of comparing the regions after all writes have stopped.
 
     Attributes:
-        after_s: How long it took until all regions showed the same; at most, since they are asked
-            now and then.
-        thing_count: How many things were compared.
-        differences: What differed when time was up; empty if nothing did.
-        writes: Whose body each version has.
+        after_s: Time until the regions converged. This is an upper bound, because they are
+            polled.
+        thing_count: The number of entries compared.
+        differences: The differences that remained at the timeout. Empty if the regions
+            converged.
+        writes: The write ID found in the body of each version.
     """
 
     after_s: float
@@ -56,10 +57,10 @@ class Sameness:
 
 
 def await_bucket(directs: Sequence[S3Client], bucket: str, *, keeps_versions: bool) -> None:
-    """Return as soon as a new bucket is everywhere as it was made.
+    """Wait until a new bucket and its versioning state have replicated to every region.
 
     Raises:
-        ChaosError: It doesn't come.
+        ChaosError: The bucket did not replicate in time.
     """
 
     def is_everywhere() -> bool:
@@ -76,8 +77,9 @@ def await_bucket(directs: Sequence[S3Client], bucket: str, *, keeps_versions: bo
 
 
 def await_sameness(directs: Sequence[S3Client], bucket: str, timeout_s: float) -> Sameness:
-    """Compare all that regions show of a bucket until nothing differs: what they list, and of each
-    version every byte, its metadata and its tags.
+    """Compare a bucket across regions until they agree or the timeout expires.
+
+    The comparison covers the listings and the body, metadata and tags of every version.
     """
     started_s = time.monotonic()
     while True:
@@ -96,12 +98,12 @@ def await_sameness(directs: Sequence[S3Client], bucket: str, timeout_s: float) -
 
 
 def count_differences(directs: Sequence[S3Client], bucket: str) -> int:
-    """How many entries of their listings regions don't show alike at the moment."""
+    """Count the listing entries that currently differ between regions."""
     return len(_differences(directs, [_listed(direct, bucket) for direct in directs]))
 
 
 def versions_of(direct: S3Client, bucket: str) -> frozenset[VersionName]:
-    """All versions that a region lists; delete markers aren't any."""
+    """Return all versions that a region lists, excluding delete markers."""
     return frozenset(
         (item["Key"], item["VersionId"])
         for page in pages_of(direct, "list_object_versions", Bucket=bucket)
@@ -116,7 +118,7 @@ class _Contents:
 
 
 def _listed(direct: S3Client, bucket: str) -> Picture:
-    """Both listings, in their order."""
+    """Return the object listing, including its order, and the version listing."""
     picture: dict[str, object] = {}
     try:
         for page in pages_of(direct, "list_objects_v2", Bucket=bucket):
@@ -133,7 +135,7 @@ def _listed(direct: S3Client, bucket: str) -> Picture:
 
 
 def _contents(direct: S3Client, bucket: str, versions: Sequence[VersionName]) -> _Contents:
-    """All versions, read."""
+    """Read the body, metadata and tags of every version."""
     picture: dict[str, object] = {}
     writes: dict[VersionName, str | None] = {}
 
@@ -158,12 +160,12 @@ def _contents(direct: S3Client, bucket: str, versions: Sequence[VersionName]) ->
 
 
 def _unseen(direct: S3Client, error: Exception, name: str = "the bucket") -> Picture:
-    """It never looks the same as another region's."""
+    """Represent a failed request as an entry that never equals another region's entry."""
     return {name: f"an error of {direct.meta.endpoint_url}: {error}"}
 
 
 def _differences(directs: Sequence[S3Client], pictures: Sequence[Picture]) -> list[str]:
-    """What the regions don't show alike, a line each."""
+    """Return a line for each entry that differs between regions."""
     first, *others = pictures
     lines = []
     for direct, other in zip(directs[1:], others, strict=True):

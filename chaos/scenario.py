@@ -1,4 +1,4 @@
-"""What a scenario is made of: values, and the interface of a fault."""
+"""The data types that define a scenario, and the fault interface."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class Need(StrEnum):
-    """What a scenario can't do without."""
+    """A prerequisite of a scenario."""
 
     COMMAND = "a server that the kit starts: Rucket, or the one of --command"
     OWN_SERVER = "a Rucket that the kit starts, since single processes are stopped"
@@ -31,22 +31,22 @@ class Need(StrEnum):
 
 
 class Fault(Protocol):
-    """Something that goes wrong, and is put right again."""
+    """A failure that can be injected and later cleared."""
 
     @property
     def name(self) -> str:
-        """In a few words, for the timeline."""
+        """A short label for the timeline."""
 
     def begin(self, stage: Stage) -> None:
-        """Let it go wrong. Returns once it is in effect, which lasts until `end`."""
+        """Inject the fault and return once it is in effect. The fault lasts until `end`."""
 
     def end(self, stage: Stage) -> None:
-        """Put it right. The server may still have to recover by itself."""
+        """Clear the fault. The server may still need time to recover."""
 
 
 @dataclass(frozen=True, slots=True)
 class Planned:
-    """A fault at a time of the scenario's own clock."""
+    """A fault and its schedule, in seconds from the start of the scenario."""
 
     fault: Fault
     start_s: float
@@ -54,19 +54,19 @@ class Planned:
 
     @property
     def end_s(self) -> float:
-        """When it is put right."""
+        """The time at which the fault is due to be cleared."""
         return self.start_s + self.duration_s
 
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """A fault as it really was, in seconds of the scenario's clock.
+    """The actual timing of a fault, in seconds from the start of the scenario.
 
     Attributes:
-        mending_s: When somebody began to put it right.
-        end_s: When that was done.
-        problem: Why it could not be put right, where it couldn't.
-        planned: What it comes from, where faults are drawn.
+        mending_s: The time at which the repair started.
+        end_s: The time at which the repair finished.
+        problem: The error, if the fault could not be injected or cleared.
+        planned: The corresponding entry of a random plan.
     """
 
     name: str
@@ -79,18 +79,18 @@ class Event:
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """What clients do all the while.
+    """The client workload that runs throughout a scenario.
 
     Attributes:
-        key_count: Few, so that clients meet on them.
-        sizes_bytes: Of bodies; drawn at random.
-        keeps_versions: Whether the bucket does, and clients read old ones as well.
-        reader_count: Of clients beside the others that only read and list: they go on where a
-            write keeps its client waiting.
-        is_described: Whether writes carry metadata and tags, and clients change tags later.
-        pause_s_max: Between two requests of a client; drawn at random.
-        has_retries: Whether clients send a request again as boto3 does unless told otherwise, and
-            wait as long. Without, each is sent once: a retry would hide what became of the first.
+        key_count: The number of keys. It is small so that clients contend for them.
+        sizes_bytes: The body sizes, from which each write picks at random.
+        keeps_versions: Whether the bucket is versioned and clients also read old versions.
+        reader_count: The number of additional clients that only read and list. They keep
+            running while writers are blocked.
+        is_described: Whether writes carry metadata and tags, and clients update the tags later.
+        pause_s_max: The maximum random pause between a client's requests.
+        has_retries: Whether clients use boto3's default retries and timeouts. Otherwise each
+            request is sent once, because a retry would hide the outcome of the first attempt.
     """
 
     client_count: int = 6
@@ -105,27 +105,30 @@ class Load:
 
 @dataclass(frozen=True, slots=True)
 class Hypothesis:
-    """What has to hold, besides that nothing is lost, torn or out of order.
+    """The thresholds that a scenario must meet, in addition to durability, atomicity and ordering.
 
     Attributes:
-        calm_success_share_min: Of requests begun while nothing is wrong and recovery is over.
-        fault_success_share_min: Of requests begun while something is.
-        fault_failure_count_min: How many requests have to fail under fault: of one that hardly
-            anybody met nothing is learned.
-        fault_read_share_min: Of reads and listings begun while something is wrong and nobody is
-            putting it right yet; not judged if 0.
-        fault_read_count_min: How many of these have to succeed, so that the share means something.
-        recovery_s_max: How soon every request succeeds again once somebody begins to put a fault
-            right. It includes the start of a server, and what a server does by itself.
-        loss_s_max: How old what a lost region had acknowledged may be at most and not have reached
-            another one.
-        takeover_s_max: How soon every request succeeds again while a region is lost.
-        apart_count_min: In how many entries of listings regions have to differ under fault: where
-            they don't, nothing is learned of how they agree.
-        same_s_max: How soon all regions show the same once nobody writes any more.
-        operation_count_min: So that an idle run proves nothing and says so.
-        overlap_min: How many operations on its key an operation meets, on average: without
-            contention nothing is proved about order.
+        calm_success_share_min: The minimum success rate before the faults and after recovery.
+        fault_success_share_min: The minimum success rate of requests started during a fault.
+        fault_failure_count_min: The number of requests that must fail during faults. A fault
+            that affects almost no requests proves nothing.
+        fault_read_share_min: The minimum success rate of reads and listings started during a
+            fault, before its repair begins. 0 disables the check.
+        fault_read_count_min: The number of those reads that must succeed for the rate to be
+            meaningful.
+        recovery_s_max: The maximum time from the start of a repair until all requests succeed.
+            This includes the server's startup and automatic recovery.
+        loss_s_max: The maximum age of an acknowledged write that a lost region had not
+            replicated (RPO).
+        takeover_s_max: The maximum time until all requests succeed after a region is lost
+            (RTO).
+        apart_count_min: The number of listing entries that must differ between regions during
+            the fault. Without divergence, convergence is not tested.
+        same_s_max: The maximum time for the regions to converge after writes stop.
+        operation_count_min: The number of operations that must succeed, so that an idle run
+            fails.
+        overlap_min: The minimum average number of concurrent operations on the same key.
+            Without contention, ordering is not tested.
     """
 
     calm_success_share_min: float = 0.99
@@ -168,16 +171,17 @@ class Rebalance:
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """A schedule of faults under load, and what has to hold.
+    """A schedule of faults under load, and the thresholds that the server must meet.
 
     Attributes:
-        about: What it is meant to show, in a sentence.
-        duration_s: Of the load; faults lie within, with calm before and after.
-        settings: Of our own server.
-        member_count_min: Of a cluster that is to lose members and go on.
-        draw: Gives it the faults of a seed, for so many members, of those that this machine can
-            do; for one that isn't the same each time.
-        rebalance: Set if the scenario changes the cluster and watches the redundancy of objects.
+        about: A sentence that describes what the scenario demonstrates.
+        duration_s: The duration of the load, including fault-free periods at the start and end.
+        settings: The settings for a server that the harness starts.
+        member_count_min: The smallest cluster that can tolerate the scenario's node failures.
+        draw: For a randomized scenario, generates the faults from a seed, the node count and
+            this machine's capabilities.
+        rebalance: Set if the scenario changes the cluster and watches the redundancy of
+            objects.
     """
 
     name: str
@@ -194,5 +198,5 @@ class Scenario:
 
     @property
     def breaks_stack(self) -> bool:
-        """Whether it breaks the hosts or pods of a deployed stack."""
+        """Whether the scenario injects faults into the hosts or pods of a deployed stack."""
         return not self.needs.isdisjoint({Need.HOSTS, Need.PODS})

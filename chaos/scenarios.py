@@ -1,4 +1,4 @@
-"""The scenarios. Times are seconds of the scenario's own clock."""
+"""The catalogue of chaos scenarios. Times are in seconds from the start of each scenario."""
 
 from __future__ import annotations
 
@@ -38,10 +38,10 @@ _MET = Hypothesis(fault_failure_count_min=20)
 _READERS = 3
 _READS_GO_ON = 0.95
 _START_S_MAX = 30.0
-"""A server's start on a busy machine, and a repair of its disk before it."""
+"""Allows for a disk repair followed by a server start on a busy machine."""
 _MEMBERS = frozenset({Need.CLUSTER})
 _GOES_ON = Hypothesis(fault_success_share_min=0.7, recovery_s_max=_START_S_MAX)
-"""A client that meets a dead node fails, and goes to another one."""
+"""A request to a dead node fails, and the client then switches to another node."""
 _REGIONS = frozenset({Need.DEPLOYMENT})
 _DESCRIBED = Load(client_count=4, key_count=4, sizes_bytes=(100, 9_000, 60_000), is_described=True)
 _SMALL_STORE = {
@@ -50,8 +50,10 @@ _SMALL_STORE = {
 
 
 def _again_and_again(fault: Network) -> tuple[Planned, ...]:
-    """From 4 to 12 s, each half second: a connection that is spared once is spared for as long as
-    the fault lasts, and clients keep those.
+    """Schedule a fault every half second from 4 s to 12 s.
+
+    A connection that a toxic spares stays unaffected for as long as the toxic lasts, and clients
+    reuse such connections. Repeating the fault gives each connection many chances to be hit.
     """
     return tuple(Planned(fault, 4 + 0.5 * number, 0.25) for number in range(16))
 

@@ -1,4 +1,4 @@
-"""A server with a proxy before it, and a disk or a clock of its own where one is needed."""
+"""Starts a single server behind a proxy, with a dedicated disk or a fake clock if needed."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ _FAKE_TIME_LIBRARIES = (
 
 
 class _CommandServer:
-    """A server of any make, by the command that runs it."""
+    """An arbitrary S3 server that is started by a user-supplied command."""
 
     def __init__(self, command: str, target: Target) -> None:
         self._command = shlex.split(command)
@@ -54,7 +54,7 @@ class _CommandServer:
         self._process: subprocess.Popen[bytes] | None = None
 
     def start(self) -> Target:
-        """Run it until it answers."""
+        """Start the server and wait until it responds."""
         try:
             with interrupts_deferred():  # `stop` must know the process.
                 self._process = subprocess.Popen(
@@ -83,7 +83,7 @@ class _CommandServer:
         return self._with_pid(process.pid)
 
     def stop(self) -> None:
-        """End it, with all that descends from it."""
+        """Kill the server and all its child processes."""
         if self._process is not None and self._process.poll() is None:
             kill_group(self._process.pid)
             self._process.wait()
@@ -100,14 +100,14 @@ def unmet_needs(
     host_count: int = 0,
     pod_count: int = 0,
 ) -> list[Need]:
-    """What keeps a scenario from being run here.
+    """Return the scenario's prerequisites that are not met here.
 
     Args:
-        scenario: It.
-        has_endpoint: Whether somebody else's server is judged.
-        has_command: Whether it is known how to start that one.
-        host_count: How many hosts its nodes run on, where these may be broken.
-        pod_count: The same of pods.
+        scenario: The scenario to check.
+        has_endpoint: Whether an external server is under test.
+        has_command: Whether a command to start the external server was given.
+        host_count: The number of hosts available for fault injection.
+        pod_count: The number of pods available for fault injection.
     """
     met = {
         Need.COMMAND: not has_endpoint or has_command,
@@ -117,7 +117,7 @@ def unmet_needs(
         Need.FRONT: not has_endpoint,
         Need.HOSTS: host_count >= _NODE_COUNT_MIN,
         Need.PODS: pod_count >= _NODE_COUNT_MIN,
-        Need.VERSIONS: True,  # the server is asked for it when the scenario begins
+        Need.VERSIONS: True,  # Checked against the server when the scenario starts.
     }
     return [
         need
@@ -128,7 +128,7 @@ def unmet_needs(
 
 @cache
 def can_meet(need: Need) -> bool:
-    """Whether this machine can do what a fault needs: asked by trying."""
+    """Probe whether this machine meets a fault's prerequisite."""
     tries: dict[Need, Callable[[], bool]] = {
         Need.SMALL_DISK: can_mount,
         Need.LOOP_DISK: can_loop,
@@ -140,7 +140,7 @@ def can_meet(need: Need) -> bool:
 
 @contextmanager
 def surroundings(scenario: Scenario) -> Iterator[Surroundings]:
-    """What one server of a scenario needs, for as long as the context is open."""
+    """Set up the directory, disk and clock that a server needs for a scenario."""
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="rucket-chaos-")))
         disk = looped = None
@@ -160,7 +160,7 @@ def surroundings(scenario: Scenario) -> Iterator[Surroundings]:
 
 @contextmanager
 def own_stage(scenario: Scenario, toxiproxy: Path) -> Iterator[Stage]:
-    """A fresh Rucket for one scenario."""
+    """Start a fresh Rucket server for a scenario."""
     with (
         surroundings(scenario) as own,
         own_server(scenario.settings, (), own.place.directory, own.place.command_prefix) as server,
@@ -172,7 +172,7 @@ def own_stage(scenario: Scenario, toxiproxy: Path) -> Iterator[Stage]:
 
 @contextmanager
 def foreign_stage(target: Target, command: str | None, toxiproxy: Path) -> Iterator[Stage]:
-    """Somebody else's server: running already, or run by `command` for as long as this lasts."""
+    """Use an external server, which is either already running or started with `command`."""
     with ExitStack() as stack:
         server = None
         if command is not None:
@@ -215,7 +215,7 @@ def _with_fake_clock(clock_file: Path) -> list[str]:
         f"LD_PRELOAD={library}",
         f"FAKETIME_TIMESTAMP_FILE={clock_file}",
         "FAKETIME_CACHE_DURATION=1",
-        # Waiting is by the monotonic clock, which no one sets.
+        # Timeouts use the monotonic clock, which never jumps on a real machine.
         "FAKETIME_DONT_FAKE_MONOTONIC=1",
         "FAKETIME_DISABLE_SHM=1",
     ]

@@ -1,4 +1,4 @@
-"""What a scenario acts on: servers, and the proxies through which clients reach them."""
+"""The system under test: servers and the proxies through which clients reach them."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class _Server(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Surroundings:
-    """What a server of our own lies on and lives in, as far as its scenario needs it."""
+    """The directory, disk and clock of a server that the harness starts."""
 
     place: Place
     disk: SmallDisk | None = None
@@ -38,16 +38,15 @@ class Surroundings:
 
 @dataclass(slots=True)
 class Stage:
-    """What a scenario acts on.
+    """The system under test in a scenario.
 
     Attributes:
-        target: The server itself, or all of a cluster.
-        proxies: Through which clients go, one for each of the target's endpoints; none where they
-            go there directly.
-        hosts: Those of the target's nodes, where they may be broken.
-        broken_host: The one that a fault has met, and in which of its boots.
-        pods: Those of the target's nodes, where they may be broken.
-        broken_pod: Mends the one that a fault has met, when it is closed.
+        target: A single server or a whole cluster.
+        proxies: A proxy for each of the target's endpoints. Empty if clients connect directly.
+        hosts: The hosts that are available for fault injection.
+        broken_host: The host that currently has a fault, and its boot ID at injection time.
+        pods: The pods that are available for fault injection.
+        broken_pod: Clears the current pod fault when closed.
     """
 
     target: Target
@@ -64,19 +63,19 @@ class Stage:
 
     @property
     def entrances(self) -> tuple[str, ...]:
-        """Where clients go: to the one endpoint of all, or through the proxies."""
+        """The endpoints for clients: the load balancer, the proxies or the servers themselves."""
         if self._front:
             return (self._front,)
         return tuple(proxy.endpoint for proxy in self.proxies) or self.target.endpoints
 
     @property
     def proxy(self) -> Proxy:
-        """Before the only server."""
+        """The proxy of a single-server stage."""
         return self.proxies[0]
 
     @property
     def pid(self) -> int:
-        """Of the process that all others of the server descend from."""
+        """The ID of the server's root process."""
         return self.target.pids[0]
 
     @property
@@ -88,14 +87,14 @@ class Stage:
 
     @property
     def loop_disk(self) -> LoopDisk:
-        """The server's disk, where it is one in a file."""
+        """The server's disk, if it is a loop device."""
         disk = self._own.loop_disk
         assert disk is not None, "the scenario doesn't say that it needs one"
         return disk
 
     @property
     def group(self) -> Group[Stage]:
-        """The members, or the regions, that the target is made of."""
+        """The nodes or regions that make up the target."""
         assert self._group is not None, "the scenario doesn't say that it needs one"
         return self._group
 
@@ -107,46 +106,46 @@ class Stage:
 
     @property
     def log(self) -> bytes:
-        """What our own server has written."""
+        """The log output of a server that the harness started."""
         assert isinstance(self._server, OwnServer), "the scenario doesn't say that it needs our own"
         return self._server.log
 
     def start_server(self) -> None:
-        """Run it again after it was killed."""
+        """Restart the server after it was killed."""
         assert self._server is not None, "the scenario doesn't say that it needs one"
         self.target = self._server.start()
 
     def lose_data(self) -> None:
-        """Have nothing left of what the server has stored; it doesn't run."""
+        """Delete the data of the stopped server."""
         assert isinstance(self._server, OwnServer), "the scenario doesn't say that it needs our own"
         self._server.lose_data()
 
     def copy_data(self) -> None:
-        """Keep what the server has stored as it is now; it doesn't run."""
+        """Save a copy of the stopped server's data."""
         assert isinstance(self._server, OwnServer), "the scenario doesn't say that it needs our own"
         self._server.copy_data()
 
     def restore_data(self) -> None:
-        """Have the server find what was copied, and nothing newer; it doesn't run."""
+        """Replace the stopped server's data with the saved copy."""
         assert isinstance(self._server, OwnServer), "the scenario doesn't say that it needs our own"
         self._server.restore_data()
 
     def damage_log(self) -> None:
-        """Have the server's log be unreadable; it doesn't run."""
+        """Corrupt the log of the stopped server."""
         assert isinstance(self._server, OwnServer), "the scenario doesn't say that it needs our own"
         self._server.damage_log()
 
     def set_clock(self, offset_s: int) -> None:
-        """Let the server's clock be off by so much."""
+        """Offset the server's clock by `offset_s` seconds."""
         clock_file = self._own.clock_file
         assert clock_file is not None, "the scenario doesn't say that it needs one"
         clock_file.write_text(f"{offset_s:+}s\n", encoding="ascii")
 
     def check(self) -> None:
-        """Return if the network is as we have made it.
+        """Verify that all proxies are still running.
 
         Raises:
-            FaultError: A proxy is gone, which isn't the server's failure.
+            FaultError: A proxy has died. This is a failure of the harness, not of the server.
         """
         for proxy in self.proxies:
             proxy.check()

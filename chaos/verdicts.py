@@ -1,4 +1,4 @@
-"""What the clients' notes prove: one verdict for each promise."""
+"""Checks the clients' recorded history and produces a verdict for each guarantee."""
 
 from __future__ import annotations
 
@@ -32,20 +32,22 @@ _PROBLEMS_TOLD = 5
 _OWN_FAILURE = "InternalError"
 _WARM_UP_S = 1.0
 _LAST_READS_S = 1.0
-"""What is begun so shortly before a fault is put right may break by that, as by a server's end."""
+"""Reads that start this close to a repair are ignored, because the repair may stop the server."""
 _EVIDENCE_LINES_MAX = 40
 _STAMPS_APART_S = 0.01
-"""Of two regions' writes that follow each other sooner, either may have the later stamp."""
+"""Writes in different regions that are closer together than this may be timestamped in either
+order.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """Whether one promise was kept.
+    """The result of checking a guarantee.
 
     Attributes:
-        seen: What was measured, in a few words.
-        problems: What broke it, a line each.
-        evidence: What clients did and saw around the first problem of each key, a line each.
+        seen: A short summary of the measurements.
+        problems: A line for each violation.
+        evidence: The operations around the first violation on each key, one per line.
     """
 
     promise: str
@@ -56,7 +58,7 @@ class Verdict:
 
 
 def judge(scenario: Scenario, notes: Notes, events: Sequence[Event]) -> tuple[Verdict, ...]:
-    """All verdicts of a scenario whose faults were `events`."""
+    """Return all verdicts for a scenario, given the faults that actually occurred."""
     healed_s = max(event.end_s for event in events)
     histories: dict[str, list[Operation]] = {key: [] for key in keys_of(scenario.load)}
     histories |= notes.history.by_key()
@@ -89,7 +91,7 @@ def judge(scenario: Scenario, notes: Notes, events: Sequence[Event]) -> tuple[Ve
 
 
 def verdict_of(promise: str, problems: Sequence[str], seen: str) -> Verdict:
-    """A verdict that is kept if there are no problems, and that lists the first few."""
+    """Create a verdict that passes if there are no problems, and otherwise lists the first few."""
     told = tuple(problems[:_PROBLEMS_TOLD])
     if len(problems) > _PROBLEMS_TOLD:
         told += (f"… and {len(problems) - _PROBLEMS_TOLD} more",)
@@ -97,11 +99,13 @@ def verdict_of(promise: str, problems: Sequence[str], seen: str) -> Verdict:
 
 
 def _durability(histories: Mapping[str, Sequence[Operation]], apart_s: float = 0.0) -> Verdict:
-    """The last read of each key shows the newest acknowledged change, or a later or open one.
+    """Check that the final read of each key reflects the last acknowledged change.
+
+    A later change, or a change with an unknown outcome, is also acceptable.
 
     Args:
-        histories: By key.
-        apart_s: Of two changes, how much later one has to be to count as the newer one.
+        histories: The operations on each key.
+        apart_s: The minimum time between two changes for their order to be binding.
     """
     problems = []
     acknowledged = 0
@@ -154,7 +158,7 @@ def _linearizability(histories: Mapping[str, Sequence[Operation]]) -> Verdict:
 
 
 def _around(unexplained: Operation, ordered: Sequence[Operation]) -> Iterator[str]:
-    """The operations up to the one that nothing explains, and those that were under way then."""
+    """Yield the operations that precede or overlap a non-linearizable operation."""
     before = [known for known in ordered if known.started_s <= unexplained.ended_s]
     for known in before[-_EVIDENCE_LINES_MAX:]:
         mark = " <-- nothing explains this" if known is unexplained else ""
@@ -167,7 +171,7 @@ def _listings(notes: Notes, histories: Mapping[str, Sequence[Operation]]) -> Ver
 
 
 def _monotone_versions(notes: Notes) -> Verdict:
-    """A read that begins after another has ended never shows an older version."""
+    """Check that a read never returns an older version than a read that finished before it."""
     problems = []
     count = 0
     for key, reads in notes.modified_s.items():
@@ -188,7 +192,7 @@ def _monotone_versions(notes: Notes) -> Verdict:
 
 
 def _kept_versions(notes: Notes) -> Verdict:
-    """Every version keeps what was written, and their order is the order of the writes."""
+    """Check that every version keeps its content and that versions are listed in write order."""
     versions = notes.versions
     listed = sum(len(ids) for ids in versions.listed.values())
     seen = f"{len(versions.writes)} written, {len(versions.reads)} read, {listed} listed at the end"
@@ -196,7 +200,7 @@ def _kept_versions(notes: Notes) -> Verdict:
 
 
 def _sameness(notes: Notes) -> Verdict:
-    """All nodes show the same of each key, now that nobody writes."""
+    """Check that all nodes return the same value for each key after writes have stopped."""
     problems = []
     keys = sorted({key for seen in notes.shown.values() for key in seen})
     for key in keys:
@@ -210,13 +214,13 @@ def _sameness(notes: Notes) -> Verdict:
 
 
 def _spare_copies(found: SpareCopies) -> Verdict:
-    """Enough nodes have everything: any two may be lost next."""
+    """Check that the cluster has enough replicas to lose any two nodes."""
     problems = [found.lacking] if found.lacking else []
     return verdict_of("spare copies", problems, f"within {found.after_s:.0f} s")
 
 
 def _soundness(notes: Notes) -> Verdict:
-    """What goes wrong around a server is no reason for it to fail itself."""
+    """Check that no injected fault made the server return `InternalError`."""
     problems = [
         f"{attempt.name} at {attempt.started_s:.3f} s was answered {_OWN_FAILURE}"
         for attempt in notes.attempts
@@ -226,7 +230,7 @@ def _soundness(notes: Notes) -> Verdict:
 
 
 def _same_everywhere(scenario: Scenario, sameness: Sameness, apart_count: int) -> Verdict:
-    """All regions show the same, now that nobody writes, and didn't while they were cut off."""
+    """Check that the regions diverged during the fault and converged after writes stopped."""
     problems = list(sameness.differences)
     wanted = scenario.hypothesis.apart_count_min
     if apart_count < wanted:
@@ -239,7 +243,7 @@ def _same_everywhere(scenario: Scenario, sameness: Sameness, apart_count: int) -
 
 
 def _kept_everywhere(notes: Notes) -> Verdict:
-    """Every version that was acknowledged anywhere is there, with the bytes of its write."""
+    """Check that every version acknowledged by any region exists with the correct content."""
     assert notes.sameness is not None, "asked for before"
     found = notes.sameness.writes
     problems = [
@@ -252,9 +256,9 @@ def _kept_everywhere(notes: Notes) -> Verdict:
 
 
 def _loss(scenario: Scenario, notes: Notes, events: Sequence[Event]) -> Verdict:
-    """What would be lost with a region for good, and how long clients are without an answer."""
+    """Check the data loss (RPO) and the failover time (RTO) after a region is lost."""
     assert notes.lost is not None, "asked for before"
-    event = events[0]  # the first that was put right: the network may come back later
+    event = events[0]  # The first fault to be cleared. The network may be restored later.
     hypothesis = scenario.hypothesis
     loss_s = max((event.start_s - write.ended_s for write in notes.lost), default=0.0)
     meanwhile = [attempt for attempt in notes.attempts if attempt.ended_s < event.mending_s]
@@ -301,13 +305,13 @@ def _availability(scenario: Scenario, notes: Notes, healed_s: float) -> Verdict:
             f"{fault_share:.1%} of requests under fault succeeded; "
             f"{hypothesis.fault_success_share_min:.0%} wanted"
         )
-    # Where nothing is answered, clients may still wait for what they asked before.
+    # If the server hangs, clients may be blocked on earlier requests and start no new ones.
     under_fault = "nothing asked" if math.isnan(fault_share) else f"{fault_share:.1%}"
     return verdict_of("availability", problems, f"calm {calm_share:.1%}, under fault {under_fault}")
 
 
 def _reads(scenario: Scenario, notes: Notes, events: Sequence[Event]) -> Verdict:
-    """Reads are answered while something is wrong, not only once it is put right."""
+    """Check that reads succeed while a fault is active, before its repair starts."""
     hypothesis = scenario.hypothesis
     reads = [
         (attempt, event)
@@ -334,7 +338,7 @@ def _reads(scenario: Scenario, notes: Notes, events: Sequence[Event]) -> Verdict
 
 
 def _recovery(scenario: Scenario, notes: Notes, events: Sequence[Event]) -> Verdict:
-    """From when somebody begins to put a fault right, so that a server's start counts."""
+    """Check the recovery time, measured from the start of the repair to include server startup."""
     ordered = sorted(events, key=lambda event: event.mending_s)
     nexts_s = [
         min((later.start_s for later in ordered[number + 1 :]), default=math.inf)
@@ -356,7 +360,7 @@ def _recovery(scenario: Scenario, notes: Notes, events: Sequence[Event]) -> Verd
 
 
 def _recovery_until(attempts: Sequence[Attempt], mending_s: float, next_s: float) -> float:
-    """As `recovery_s`, with what ended before the next fault; at most until that one."""
+    """Like `recovery_s`, but considers only the period before the next fault."""
     before = [attempt for attempt in attempts if attempt.ended_s < next_s]
     return min(recovery_s(before, mending_s), max(next_s - mending_s, 0))
 
@@ -367,9 +371,7 @@ def _work(
     histories: Mapping[str, Sequence[Operation]],
     healed_s: float,
 ) -> Verdict:
-    """Enough was done, and clients met one another and the faults often enough, that the other
-    verdicts mean something.
-    """
+    """Check that the run had enough operations, contention and failures to be meaningful."""
     hypothesis = scenario.hypothesis
     succeeded = sum(
         not attempt.error for attempt in notes.attempts if attempt.started_s >= _WARM_UP_S
@@ -397,7 +399,7 @@ def _work(
 
 
 def _mean_overlap(histories: Mapping[str, Sequence[Operation]]) -> float:
-    """How many answered operations on the same key an answered operation overlaps, on average."""
+    """Return how many completed operations on the same key overlap an operation, on average."""
     met = count = 0
     for history in histories.values():
         spans = sorted(

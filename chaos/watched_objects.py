@@ -49,14 +49,15 @@ _CLEANUP_TIMEOUT_S = 90.0
 
 @dataclass(slots=True)
 class Observations:
-    """What was seen of the watched objects.
+    """The observations of the watched objects.
 
     Attributes:
-        sizes_bytes: Of all watched objects, by key.
+        sizes_bytes: The size of each watched object, by key.
         sample_counts: How often each object was sampled under load, by key.
-        drops: The lowest spare count of each object whose redundancy fell, and its location then.
+        drops: The lowest spare count of each object whose redundancy fell, and its location
+            then.
         incomplete: The objects that were not fully redundant at the end, and their locations.
-        unreadable: The objects that did not read back, and why.
+        unreadable: The objects that could not be read back, and why.
     """
 
     sizes_bytes: dict[str, int]
@@ -68,7 +69,7 @@ class Observations:
 
 
 class WatchedObjects:
-    """Large objects and a few replicated ones, which the load never touches."""
+    """A set of large objects and a few small replicated objects that the load never touches."""
 
     def __init__(self, cluster: ChangingCluster, bucket: str, rebalance: Rebalance) -> None:
         self._cluster = cluster
@@ -186,7 +187,7 @@ class WatchedObjects:
                 )
 
     def check_at_end(self, load_keys: Iterable[str]) -> None:
-        """Check the redundancy of the watched objects and of the load's, and read the former."""
+        """Check the redundancy of all objects, and read the watched objects back."""
         keys = list(self.seen.objects)
         _, self.seen.incomplete = self._await_complete([*keys, *load_keys])
         with ThreadPoolExecutor(_THREAD_COUNT) as threads:
@@ -196,7 +197,7 @@ class WatchedObjects:
     def _await_complete(
         self, keys: Iterable[str]
     ) -> tuple[dict[str, BlobLocation], dict[str, str]]:
-        """The locations of the objects that are complete, and the state of all others."""
+        """Return the locations of the fully redundant objects and the state of the rest."""
         located: dict[str, BlobLocation] = {}
         incomplete = dict.fromkeys(keys, "not located")
 

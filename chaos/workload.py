@@ -1,6 +1,6 @@
-"""Clients that write, read, delete and list, and note what they did and saw.
+"""Clients that write, read, delete and list objects, and record every request and result.
 
-Each request is sent once, unless the load has retries.
+Each request is sent once, unless the load enables retries.
 """
 
 from __future__ import annotations
@@ -47,23 +47,23 @@ _T = TypeVar("_T")
 
 PREFIX = "k/"
 READS = frozenset({"GetObject", "ListObjectsV2"})
-"""The attempts that change nothing, by name."""
+"""The names of the read-only operations."""
 _CONNECT_TIMEOUT_S = 2
 _READ_TIMEOUT_S = 6
 _PAUSE_AFTER_ERROR_S = 0.1
 _SPARED_S = 3.0
-"""How long a client leaves a node alone that failed it, where there are others."""
+"""How long a client avoids a node after a failed request, if other nodes are available."""
 _VERSIONS_REMEMBERED = 200
 _NOT_THERE = frozenset({"NoSuchKey", "NoSuchVersion", "404"})
 _NOT_TO_CHANGE = _NOT_THERE | {"MethodNotAllowed"}
-"""Of a delete marker it is the latter."""
+"""Tagging a delete marker returns `MethodNotAllowed`."""
 _REFUSALS = {
     Kind.WRITE: frozenset[str](),
     Kind.DELETE: frozenset[str](),
     Kind.CREATE: frozenset({"PreconditionFailed"}),
     Kind.REPLACE: frozenset({"PreconditionFailed", "NoSuchKey"}),
 }
-"""The right ones, by their codes."""
+"""The error codes that are valid rejections of each kind of change."""
 _NEVER_SENT = frozenset({EndpointConnectionError.__name__, ConnectTimeoutError.__name__})
 _NO_ANSWER = (BotoCoreError, HTTPClientError, OSError)
 _USUAL = Config(s3={"addressing_style": "path"}, proxies={})
@@ -78,7 +78,7 @@ _IMPATIENT = _USUAL.merge(
 
 
 def connect(connection: Connection, endpoint: str, *, has_retries: bool = False) -> S3Client:
-    """A client that asks once and waits for seconds, not minutes; with retries, boto3's usual."""
+    """Create a client with short timeouts and no retries, or with boto3's defaults if requested."""
     client: S3Client = _session().client(
         "s3",
         endpoint_url=endpoint,
@@ -93,23 +93,23 @@ def connect(connection: Connection, endpoint: str, *, has_retries: bool = False)
 
 @cache
 def _session() -> boto3.session.Session:
-    """One for all: each reads the descriptions of S3 anew, which takes longer than a request."""
+    """Return a shared session. Loading the S3 service model takes longer than a request."""
     return boto3.session.Session()
 
 
 @dataclass(slots=True)
 class Notes:
-    """What all clients did and saw; each method may be called from any thread.
+    """The recorded requests and results of all clients. Safe to use from any thread.
 
     Attributes:
-        modified_s: What reads and writes of a key told as Last-Modified, with the moment at which
-            the request began and ended.
-        shown: What each node of a cluster showed of each key at the end: the write, or None. A key
-            that could not be read is missing.
-        spare_copies: Whether any two nodes of a cluster may be lost in the end.
-        sameness: Whether all regions of a deployment show the same in the end.
-        apart_count: In how much the regions differed right before a fault was put right.
-        lost: What was acknowledged and nowhere else when a lost region was about to come back.
+        modified_s: The start time, end time and Last-Modified value of the requests for each
+            key.
+        shown: The write ID that each node returned for each key at the end, or None for no
+            object. Keys that could not be read are omitted.
+        spare_copies: Whether the cluster could lose any two nodes at the end.
+        sameness: Whether all regions had converged at the end.
+        apart_count: The number of entries that differed between regions just before a repair.
+        lost: The acknowledged writes that only the lost region held just before it came back.
     """
 
     history: History = field(default_factory=History)
@@ -126,14 +126,14 @@ class Notes:
 
 
 class Clients:
-    """The threads.
+    """Runs the client threads of a workload.
 
     Args:
-        connection: Whose keys they use.
-        endpoints: Of one store; each request goes to any of them.
-        bucket: Theirs alone.
-        load: What they do.
-        seed: Repeats what they choose.
+        connection: Provides the credentials.
+        endpoints: The endpoints of a single store. Each request goes to a random endpoint.
+        bucket: A bucket that only these clients use.
+        load: The workload to run.
+        seed: Makes the clients' random choices reproducible.
     """
 
     def __init__(
@@ -177,17 +177,17 @@ class Clients:
 
     @property
     def is_stopping(self) -> bool:
-        """Whether no further request is to be sent."""
+        """Whether the clients have been asked to stop sending requests."""
         return self._stopping.is_set()
 
     def start(self) -> None:
-        """Begin."""
+        """Start the clock and the client threads."""
         self._start_s = time.monotonic()
         for thread in self._threads:
             thread.start()
 
     def stop(self) -> None:
-        """End after the requests under way."""
+        """Stop the clients after their in-flight requests finish."""
         self._stopping.set()
         for thread in self._threads:
             thread.join(_CONNECT_TIMEOUT_S + 4 * _READ_TIMEOUT_S)
@@ -195,10 +195,10 @@ class Clients:
             client.close()
 
     def check(self) -> None:
-        """Fail if a client has ended by itself: what the others saw isn't what was planned.
+        """Verify that no client thread crashed, which would invalidate the run.
 
         Raises:
-            ChaosError: It has.
+            ChaosError: A client thread raised an exception.
         """
         if self._failures:
             first = self._failures[0]
@@ -211,7 +211,7 @@ class Clients:
             self._failures.append(error)
 
     def read_all(self, client: S3Client, bucket: str, load: Load) -> None:
-        """Read and list everything once more, now that nothing is wrong: part of the notes."""
+        """Read and list all keys after the faults have ended, and record the results."""
         endpoint = client.meta.endpoint_url
         last = _Client(f"last reader of {endpoint}", [client], bucket, load, random.Random(0), self)
         shown = self.notes.shown.setdefault(endpoint, {})
@@ -226,7 +226,7 @@ class Clients:
 
 
 def keys_of(load: Load) -> list[str]:
-    """The keys that clients meet on."""
+    """Return the keys that the clients contend for."""
     return [f"{PREFIX}{number:02}" for number in range(load.key_count)]
 
 
@@ -256,18 +256,18 @@ class _Client:
         self._write_count = 0
         self._last_error = ""
         self._seen: dict[str, tuple[str, str]] = {}
-        """What this client has last read of a key: the write, and its entity tag."""
+        """The write ID and ETag that this client last read for each key."""
         self._retry_count = 0
         for node in nodes:
             node.meta.events.register("needs-retry.s3", self._count_retries)
 
     @property
     def _s3(self) -> S3Client:
-        """The node that is asked now."""
+        """The S3 client for the currently selected node."""
         return self._nodes[self._node]
 
     def _choose_node(self) -> None:
-        """Any that hasn't failed lately; any at all if there is none."""
+        """Select a random node that has not failed recently, or any node if all have."""
         if len(self._nodes) == 1:
             return
         now_s = self._clients.now_s()
@@ -275,12 +275,12 @@ class _Client:
         self._node = self._choose.choice(good or range(len(self._nodes)))
 
     def close(self) -> None:
-        """End its connections."""
+        """Close the client's connections."""
         for node in self._nodes:
             node.close()
 
     def run(self) -> None:
-        """Send one request after the other until the clients are stopped."""
+        """Send random requests in sequence until the clients are stopped."""
         while not self._clients.is_stopping:
             key = self._choose.choice(self._keys)
             drawn = self._choose.random()
@@ -303,7 +303,7 @@ class _Client:
             time.sleep(self._choose.random() * self._pause_s_max)
 
     def only_read(self) -> None:
-        """Read and list until the clients are stopped, whatever becomes of the others' writes."""
+        """Send only reads and listings until the clients are stopped."""
         while not self._clients.is_stopping:
             if self._choose.random() < 0.9:
                 self.read(self._choose.choice(self._keys))
@@ -312,10 +312,11 @@ class _Client:
             time.sleep(self._choose.random() * self._pause_s_max)
 
     def read(self, key: str) -> tuple[str | None] | None:
-        """Read a key, and compare every byte with what its write wrote.
+        """Read a key and verify every byte of the body.
 
         Returns:
-            The write, or None for no object; nothing if that could not be found out.
+            A tuple with the write ID, `(None,)` if the object does not exist, or None if the read
+            failed.
         """
         started_s = self._clients.now_s()
 
@@ -352,7 +353,7 @@ class _Client:
         return (value,)
 
     def read_version(self, write: VersionWrite) -> None:
-        """Read a version by its id, and compare every byte."""
+        """Read a version by ID and verify every byte of the body."""
         started_s = self._clients.now_s()
 
         def get() -> tuple[bytes | None]:
@@ -386,7 +387,7 @@ class _Client:
             )
 
     def list_versions(self) -> None:
-        """List all versions of all keys, in the order in which the server has them."""
+        """List all versions of all keys and record them in the server's order."""
 
         def pages() -> dict[str, list[str]]:
             listed: dict[str, list[str]] = {}
@@ -408,7 +409,7 @@ class _Client:
             self.read_version(self._choose.choice(newest))
 
     def _whole(self, key: str, body: bytes) -> str | None:
-        """The write that a body is of; None, and noted, if it is of none."""
+        """Return the write ID of a body. If the body is corrupt, record that and return None."""
         value = write_id_of(body)
         if value is None:
             self._notes.torn.append(
@@ -471,7 +472,7 @@ class _Client:
         self._settle("DeleteObject", operation, delete)
 
     def _change_tags(self, key: str) -> None:
-        """Of the newest version that is shown; it may just be gone."""
+        """Replace the tags of the current version, which may have just been deleted."""
         self._write_count += 1
         tags = [{"Key": "changed", "Value": f"{self._name}/{self._write_count}"}]
 
@@ -490,7 +491,9 @@ class _Client:
         self._attempt("PutObjectTagging", self._clients.now_s(), change)
 
     def _settle(self, name: str, operation: Operation, send: Callable[[], None]) -> None:
-        """Send a change. What was not acknowledged stays open, but for the one right refusal."""
+        """Send a change. Its outcome stays unknown unless it is acknowledged or validly
+        rejected.
+        """
 
         def answered() -> Answer:
             try:
@@ -503,7 +506,7 @@ class _Client:
 
         answer = self._attempt(name, operation.started_s, answered)
         if answer is Answer.REFUSED and self._retry_count:
-            answer = None  # what stands in its way may be its own first try
+            answer = None  # The retry may have conflicted with its own first attempt.
         if answer is None and self._last_error in _NEVER_SENT:
             self._notes.history.forget(operation)
         if answer is not None:
@@ -530,5 +533,5 @@ class _Client:
         return result
 
     def _count_retries(self, attempts: int, **_: object) -> None:
-        """Take note that boto3 has an answer, or none, to a request that it sent so often."""
+        """Count retries. boto3 calls this hook after every attempt."""
         self._retry_count += attempts > 1

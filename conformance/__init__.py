@@ -1,16 +1,14 @@
-"""How much of S3 a server speaks, by Ceph's s3-tests, which are run from a checkout as they are.
+"""Measures a server's S3 compatibility by running Ceph's s3-tests unmodified from a checkout.
 
-```
-selection       which tests count: D1, D0, D2, all; from lists/classification.csv
+selection       the test sets D0, D1, D2 and all, from lists/classification.csv
 suite           a checkout of s3-tests at the pinned commit, and its locked environment
-configuration   s3tests.conf for a set of accounts
-recorder        a pytest plugin inside the suite: a set of accounts per worker, results as they come
-execution       the suite's pytest as a child process, watched
-results         what became of each test, and why; the file that is kept
-expectations    known failures with their causes; the gate
-comparison      two runs beside each other
-features        which part of S3 a test is about
-presentation    a run as a report
-compatibility   docs/s3-compatibility.md
-```
+configuration   generates s3tests.conf for a set of accounts
+recorder        a pytest plugin that assigns accounts to workers and streams results
+execution       runs and monitors pytest as a child process
+results         test outcomes, failure causes and the results file
+expectations    known failures and the regression gate
+comparison      compares two runs
+features        maps tests to S3 features
+presentation    renders the report
+compatibility   generates docs/s3-compatibility.md
 """

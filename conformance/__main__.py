@@ -1,4 +1,4 @@
-"""Run the suite, hold runs against expectations, compare them."""
+"""Run the S3 conformance suite, check the results against known failures, and compare runs."""
 
 from __future__ import annotations
 
@@ -43,14 +43,14 @@ _DEFAULT_REPORT = Path("dist/conformance")
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """0 if what was asked for is so, 1 if a gate is shut, 2 if it could not be done."""
+    """Return 0 on success, 1 if the regression gate fails, or 2 if the command could not run."""
     return run_command(_parser(), arguments)
 
 
 def _run(options: argparse.Namespace) -> int:
     source = options.suite or cached_suite()
     if not source:
-        # Said loudly, so that nobody takes a green pipeline for a passed suite.
+        # Make the skip obvious, so that a green pipeline is not mistaken for a passing suite.
         print("SKIPPED: conformance was not judged: no suite was named (--suite PATH or URL)")
         return 0
     console = Console(stderr=True)
@@ -69,7 +69,7 @@ def _run(options: argparse.Namespace) -> int:
     pace = Pace(options.workers, options.test_timeout_s, options.lifecycle_day_s)
     started = datetime.now(UTC).isoformat(timespec="seconds")
     started_s = time.monotonic()
-    # Keys for the suite's requests for encryption; any will do for one run.
+    # Throwaway keys for the suite's encryption tests.
     settings: dict[str, dict[str, str | int | bool | list[str]]] = {
         "storage.encryption": {
             "master_key": secrets.token_hex(32),
@@ -95,7 +95,7 @@ def _run(options: argparse.Namespace) -> int:
     duration_s = round(time.monotonic() - started_s, 1)
     run = Run(name, options.select, suite.commit, started, duration_s, results)
     judgement = judge(run, expectations) if expectations is not None else None
-    # Said first: it is known, even if the report can't be written.
+    # Print the result first, in case writing the report fails.
     exit_code = _conclude(run, judgement)
     write_folder(options.report, report_files(run, judgement, previous, trend))
     progress.say(f"report: {options.report / 'index.html'}")
@@ -103,7 +103,7 @@ def _run(options: argparse.Namespace) -> int:
 
 
 def _usually(count: int) -> str:
-    """How long so many tests take, where a D1 run takes ten minutes."""
+    """Estimate the duration of `count` tests, assuming that a D1 run takes ten minutes."""
     return f"{max(1, round(count / 74))} min"
 
 

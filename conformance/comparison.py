@@ -1,4 +1,4 @@
-"""Two runs beside each other."""
+"""Compares the results of two runs."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """Tests that both runs have, by what changed from the first to the second."""
+    """The tests common to two runs, grouped by how their outcome changed."""
 
     gained: tuple[str, ...]
     lost: tuple[str, ...]
@@ -20,7 +20,7 @@ class Difference:
 
 
 def compare(first: Run, second: Run) -> Difference:
-    """What the second run passes that the first doesn't, and the reverse."""
+    """Find the tests that newly pass, newly fail, or fail for a different reason in `second`."""
     before = first.by_id
     common = [result for result in second.results if result.node_id in before]
     return Difference(

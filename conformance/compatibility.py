@@ -1,5 +1,6 @@
-"""docs/s3-compatibility.md, from the results of a run: what is written there was seen. What no test
-of the suite is about is in `differences.txt`.
+"""Generates docs/s3-compatibility.md from the results of a run.
+
+Differences from S3 that the suite does not test are maintained in `differences.txt`.
 """
 
 from __future__ import annotations
@@ -26,12 +27,13 @@ server can pass. **D0** is the subset that AWS also passes. D2 extends D1 with I
 
 
 def page(run: Run, expectations: Expectations | None, over_tls: Run | None = None) -> str:
-    """The page.
+    """Render the compatibility page as Markdown.
 
     Args:
-        run: Over plain HTTP.
-        expectations: Say why tests aren't passed.
-        over_tls: The same tests over TLS, where the suite's client sends other requests.
+        run: The results over plain HTTP.
+        expectations: Provides the reasons for known failures.
+        over_tls: The results of the same tests over TLS, where the client sends different
+            requests.
     """
     lines = [
         _HEAD,

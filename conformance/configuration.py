@@ -1,6 +1,6 @@
-"""The six accounts that the suite wants, and the s3tests.conf that names them.
+"""Defines the six accounts that the suite requires, and generates s3tests.conf for them.
 
-Source: s3-tests' s3tests.conf.SAMPLE, and what s3tests/functional/__init__.py reads.
+Based on s3tests.conf.SAMPLE and s3tests/functional/__init__.py in s3-tests.
 """
 
 from __future__ import annotations
@@ -20,8 +20,9 @@ if TYPE_CHECKING:
     from rucket_platform.targets.target import Account, Target
 
 ROLES = ("main", "alt", "tenant", "iam", "iam-root", "iam-alt-root")
-"""What the accounts are for: the names of users in a users file, `main` or `main-0`, `main-1` …
-for several sets."""
+"""The account roles. A users file names them `main`, or `main-0`, `main-1` and so on if it has
+several sets.
+"""
 
 _SECTIONS = {
     "main": "s3 main",
@@ -36,7 +37,7 @@ _HTTP_PORT, _HTTPS_PORT = 80, 443
 
 
 def wanted_users(set_count: int) -> tuple[WantedUser, ...]:
-    """The users that our own server makes: `set_count` sets of six."""
+    """Return the users to create on a local server: `set_count` sets of six."""
     return tuple(
         WantedUser(f"{role}-{number}", f"{role} {number}", f"{role}-{number}@example.com")
         for number in range(set_count)
@@ -45,14 +46,14 @@ def wanted_users(set_count: int) -> tuple[WantedUser, ...]:
 
 
 KMS_KEY_IDS = ("testkey-1", "testkey-2")
-"""Keys that the server must know by these names."""
+"""The KMS key IDs that the server must provide."""
 
 
 def account_sets(accounts: Iterable[Account]) -> tuple[Mapping[str, Account], ...]:
-    """The complete sets of six among `accounts`.
+    """Group `accounts` into complete sets of six.
 
     Raises:
-        TargetError: There is none; the text names who is missing.
+        TargetError: There is no complete set. The message lists the missing accounts.
     """
     by_name = {account.name: account for account in accounts}
     sets: list[Mapping[str, Account]] = []
@@ -80,14 +81,14 @@ def configuration_text(
     lifecycle_day_s: int,
     with_storage_classes: bool,
 ) -> str:
-    """The s3tests.conf for one set of accounts.
+    """Generate s3tests.conf for a set of accounts.
 
     Args:
-        target: The server.
-        accounts: By role.
-        bucket_prefix: Of all buckets of the run, with "{random}" for what workers add.
-        lifecycle_day_s: What the server takes for a day when it carries out lifecycle rules.
-        with_storage_classes: Whether further storage classes are named.
+        target: The server under test.
+        accounts: The account for each role.
+        bucket_prefix: The prefix of all buckets in the run. Each worker fills in "{random}".
+        lifecycle_day_s: The length of a day in the server's lifecycle rules.
+        with_storage_classes: Whether to configure additional storage classes.
     """
     url = urlsplit(target.endpoint)
     is_secure = url.scheme == "https"
@@ -116,7 +117,7 @@ def configuration_text(
     parser["s3 main"].update(
         {
             "api_name": target.s3_region,
-            # As AWS answers them, however a client names a key.
+            # Use ARNs, because AWS returns the ARN regardless of how the request named the key.
             "kms_keyid": f"arn:aws:kms:{target.s3_region}:123456789012:key/{KMS_KEY_IDS[0]}",
             "kms_keyid2": f"arn:aws:kms:{target.s3_region}:123456789012:key/{KMS_KEY_IDS[1]}",
             "lc_debug_interval": str(lifecycle_day_s),

@@ -1,4 +1,4 @@
-"""What can keep a run from being one."""
+"""Errors that prevent a conformance run from producing results."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ from rucket_platform.errors import PlatformError
 
 
 class SuiteError(PlatformError):
-    """The suite can't be had or run; the text says what to do."""
+    """The suite cannot be fetched or run. The message explains what to do."""
 
 
 class ResultsError(PlatformError):
-    """A file of results or expectations isn't one."""
+    """A results file or an expectations file is missing or invalid."""

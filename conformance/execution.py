@@ -1,8 +1,9 @@
-"""The suite's pytest as a child process: started, watched, ended.
+"""Runs and monitors the suite's pytest as a child process.
 
-Two passes, since further storage classes multiply some tests; and a third, with one worker, where
-there is only one set of accounts for tests that want theirs quiet. A test that doesn't end is
-ended by its time-out; a pass in which nothing ends any more, by the watchdog.
+Tests that need additional storage classes run in a separate pass, because those classes multiply
+the parameters of other tests. If workers must share accounts, tests that need exclusive accounts
+run in a third pass with a single worker. A per-test timeout stops a hung test, and a watchdog stops
+a pass that makes no progress.
 """
 
 from __future__ import annotations
@@ -43,22 +44,22 @@ _POLL_INTERVAL_S = 0.5
 _START_TIMEOUT_S = 60
 _SILENCE_FACTOR = 3
 _END_TIMEOUT_S = 15
-"""After the last test; pytest-xdist itself gives workers ten seconds."""
+"""Time for pytest to exit after the last test. pytest-xdist gives its workers ten seconds."""
 _PLUGIN = "rucket_conformance_recorder"
 _LOG_TAIL_LINES = 15
 _TRUST_VARIABLES = ("AWS_CA_BUNDLE", "REQUESTS_CA_BUNDLE", "SSL_CERT_FILE")
-"""By which the suite's clients find what vouches for the server's certificate."""
+"""The environment variables that point the suite's clients to the CA certificate."""
 _PYTEST_RAN = frozenset({0, 1})
 """pytest's exit codes for "all passed" and "some failed"."""
 
 
 @dataclass(frozen=True, slots=True)
 class Pace:
-    """How a run goes.
+    """The concurrency and timing of a run.
 
     Attributes:
-        worker_count: Tests at a time.
-        test_timeout_s: What one test may take.
+        worker_count: The number of tests that run concurrently.
+        test_timeout_s: The timeout of each test.
         lifecycle_day_s: See `configuration_text`.
     """
 
@@ -82,13 +83,13 @@ def run_tests(
     show: Callable[[int, int], None],
     progress: Progress,
 ) -> tuple[Result, ...]:
-    """Run `tests` against `target`; `show` hears how many have ended, and passed.
+    """Run `tests` against `target`, calling `show` with the finished and passed counts.
 
-    What tests left behind is removed at the end; what can't be is told on `progress`.
+    Buckets left by the tests are deleted at the end. Cleanup failures are reported to `progress`.
 
     Raises:
-        SuiteError: pytest could not run them, or the server is gone.
-        TargetError: The target lacks accounts.
+        SuiteError: pytest could not run the tests, or the server went down.
+        TargetError: The target lacks the required accounts.
     """
     sets = account_sets(target.accounts)
     lines: list[str] = []
@@ -102,7 +103,7 @@ def run_tests(
             run = _PassRun(suite, target, sets, pace, folder, bucket_prefix)
             lines += run.carry_out(one, partial(_show_tally, show, tests, list(lines)))
         if reason := why_gone(target):
-            # Tests that met nobody would be told of as failures of its S3.
+            # Otherwise, connection errors would be reported as S3 incompatibilities.
             raise SuiteError(f"the server went away in the middle of the run: {reason}")
     return collect(lines, tests)
 
@@ -111,7 +112,7 @@ def run_tests(
 def _buckets_of_run(
     target: Target, sets: Sequence[Mapping[str, Account]], progress: Progress
 ) -> Iterator[str]:
-    """The prefix of the run's buckets; they are removed when the context ends."""
+    """Yield a bucket prefix for the run, and delete all matching buckets on exit."""
     prefix = f"rkt-{secrets.token_hex(3)}-"
     try:
         yield prefix + "{random}-"
@@ -147,7 +148,7 @@ def _show_tally(
 
 
 def _tally(lines: Sequence[str], tests: Sequence[ListedTest]) -> tuple[int, int]:
-    """How many of `tests` have ended, and passed so far; one with parameters counts once."""
+    """Count the finished and the passed tests. A parametrized test counts once."""
     listed = {test.node_id for test in tests}
     outcomes: dict[str, str] = {}
     for line in lines:
@@ -160,7 +161,7 @@ def _tally(lines: Sequence[str], tests: Sequence[ListedTest]) -> tuple[int, int]
 
 
 class _PassRun:
-    """One run of pytest."""
+    """A single invocation of pytest."""
 
     def __init__(
         self,
@@ -182,7 +183,7 @@ class _PassRun:
         self._log = folder / "pytest.log"
 
     def carry_out(self, one: _Pass, show: Callable[[list[str]], None]) -> list[str]:
-        """The lines of the recorder."""
+        """Run the pass and return the JSON lines that the recorder plugin wrote."""
         self._results.touch()
         plugin = files("conformance").joinpath("recorder.py").read_text(encoding="utf-8")
         (self._folder / f"{_PLUGIN}.py").write_text(plugin, encoding="utf-8")
@@ -265,13 +266,13 @@ class _PassRun:
         tests: Sequence[ListedTest],
         show: Callable[[list[str]], None],
     ) -> bool:
-        """Wait until it ends; whether it doesn't, though all tests have."""
+        """Wait for pytest to exit. Returns True if it hangs after all tests have finished."""
         silence_s_max = _START_TIMEOUT_S + _SILENCE_FACTOR * self._pace.test_timeout_s
         silent_since_s = time.monotonic()
         seen = -1
         while process.poll() is None:
             if self._exit_status.exists():
-                # All is known. If it hangs when it ends its workers, it is ended with them.
+                # All results are in. If pytest hangs during shutdown, kill it with its workers.
                 with suppress(subprocess.TimeoutExpired):
                     process.wait(_END_TIMEOUT_S)
                 break
@@ -281,7 +282,7 @@ class _PassRun:
                 show(lines)
             silence_s = time.monotonic() - silent_since_s
             if silence_s > _END_TIMEOUT_S and _tally(lines, tests)[0] >= len(tests):
-                return True  # it may wait for ever for a worker that is gone
+                return True  # pytest may wait forever for a worker that has died.
             if silence_s > silence_s_max:
                 _kill_group(process.pid)
                 raise SuiteError(

@@ -1,18 +1,16 @@
-"""Known failures, each under its cause; the gate that holds a run against them.
+"""Known failures, grouped by cause, and the gate that checks a run against them.
 
-A TOML file:
+The expectations are stored in a TOML file:
 
-```toml
-selection = "D1"
-count_max = 3          # of known failures: it only ever falls
+    selection = "D1"
+    count_max = 3          # the number of known failures, which may only decrease
 
-[[known]]
-cause = "ACLs: only the owner's"
-tests = ["s3tests/functional/test_s3.py::test_…", …]
-```
+    [[known]]
+    cause = "ACLs: only the owner's"
+    tests = ["s3tests/functional/test_s3.py::test_…", …]
 
-The gate fails on a test that fails and isn't known (a regression), and on a known one that passes
-(the file has to say so: `python -m conformance settle`). So the file always tells the truth.
+The gate fails if an unlisted test fails (a regression) or if a listed test passes. This keeps the
+file accurate. Run `python -m conformance settle` to remove tests that now pass.
 """
 
 from __future__ import annotations
@@ -35,7 +33,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class KnownFailures:
-    """Tests that aren't passed for one cause."""
+    """A group of tests that fail for the same reason."""
 
     cause: str
     tests: tuple[str, ...]
@@ -43,7 +41,7 @@ class KnownFailures:
 
 @dataclass(frozen=True, slots=True)
 class Expectations:
-    """The whole file."""
+    """The contents of an expectations file."""
 
     selection: Selection
     count_max: int
@@ -57,11 +55,11 @@ class Expectations:
 
 @dataclass(frozen=True, slots=True)
 class Judgement:
-    """A run held against expectations.
+    """The result of checking a run against the expectations.
 
     Attributes:
-        regressions: Fail, and aren't known to.
-        unexpected_passes: Are known to fail, and pass.
+        regressions: Tests that failed but are not listed as known failures.
+        unexpected_passes: Tests that passed but are listed as known failures.
     """
 
     regressions: tuple[str, ...]
@@ -69,15 +67,16 @@ class Judgement:
 
     @property
     def passed(self) -> bool:
-        """Whether the gate is open."""
+        """Whether the run matches the expectations."""
         return not self.regressions and not self.unexpected_passes
 
 
 def read_expectations(path: Path) -> Expectations:
-    """The file, checked.
+    """Read and validate an expectations file.
 
     Raises:
-        ResultsError: It isn't such a file, names a test twice, or more than `count_max`.
+        ResultsError: The file is invalid, lists a test twice, or lists more than `count_max`
+            tests.
     """
     try:
         content = read_toml(path)
@@ -87,7 +86,7 @@ def read_expectations(path: Path) -> Expectations:
 
 
 def parse_expectations(text: str, name: str) -> Expectations:
-    """The text of the file called `name`; otherwise as `read_expectations`."""
+    """Like `read_expectations`, but parses `text`. `name` identifies the file in errors."""
     try:
         content = tomllib.loads(text)
     except ValueError as error:
@@ -120,7 +119,7 @@ def _expectations(content: dict[str, Any], name: str) -> Expectations:
 
 
 def judge(run: Run, expectations: Expectations) -> Judgement:
-    """Hold a run against what is expected of it; tests that weren't run aren't judged."""
+    """Check a run against the expectations. Tests that were not part of the run are ignored."""
     causes = expectations.causes
     return Judgement(
         tuple(
@@ -137,7 +136,7 @@ def judge(run: Run, expectations: Expectations) -> Judgement:
 
 
 def settle(run: Run, expectations: Expectations) -> Expectations:
-    """Expectations without what passes by now; regressions are never taken in."""
+    """Remove the tests that now pass from the expectations. Regressions are never added."""
     passed = {result.node_id for result in run.results if result.has_passed}
     groups = [
         replace(group, tests=tuple(test for test in group.tests if test not in passed))
@@ -152,7 +151,7 @@ def settle(run: Run, expectations: Expectations) -> Expectations:
 
 
 def first_expectations(run: Run) -> Expectations:
-    """What a first run leaves: every failure under the cause that the run itself tells."""
+    """Create initial expectations from a run, grouping the failures by their reported cause."""
     groups: dict[str, list[str]] = {}
     for result in run.results:
         if not result.has_passed:
@@ -166,8 +165,8 @@ def first_expectations(run: Run) -> Expectations:
 
 
 def to_toml(expectations: Expectations) -> str:
-    """The file's text."""
-    # A JSON string is a TOML basic string, but for DEL, which TOML wants escaped.
+    """Serialize the expectations as TOML."""
+    # A JSON string is a valid TOML basic string, except that TOML requires DEL to be escaped.
     blocks = [
         f"selection = {json.dumps(expectations.selection)}\ncount_max = {expectations.count_max}\n"
     ]

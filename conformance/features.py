@@ -1,4 +1,4 @@
-"""Which part of S3 a test of the suite is about, by its name: for tables that people read."""
+"""Maps tests to S3 features by name, for the summary tables."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 _OTHER = "Other"
 
-# The first that fits counts; a test is named after what is special about it.
+# The first match wins, so specific features come before general features.
 _FEATURES: tuple[tuple[str, tuple[str, ...]], ...] = (
     ("IAM", ("test_iam.py",)),
     ("STS", ("test_sts.py",)),
@@ -46,7 +46,7 @@ _FEATURES: tuple[tuple[str, tuple[str, ...]], ...] = (
 
 
 def feature_of(node_id: str) -> str:
-    """The part of S3 that a test is about."""
+    """Return the S3 feature that a test covers."""
     for feature, marks in _FEATURES:
         if any(mark in node_id for mark in marks):
             return feature
@@ -54,7 +54,7 @@ def feature_of(node_id: str) -> str:
 
 
 def by_feature(results: Iterable[Result]) -> list[tuple[str, int, int]]:
-    """For each part of S3 how many tests have passed, of how many; in order of its name."""
+    """Return (feature, passed count, total count) for each S3 feature, sorted by name."""
     counts: dict[str, tuple[int, int]] = {}
     for result in results:
         feature = feature_of(result.node_id)

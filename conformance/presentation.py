@@ -1,4 +1,4 @@
-"""A run as a report: HTML for people, JSON and JUnit for pipelines."""
+"""Renders a conformance run as HTML, JSON and JUnit XML."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _LOGS_SHOWN = 60
 
 
 def score_lines(run: Run) -> list[str]:
-    """Lines like ``D1 512 of 740``, one for each selection that was run whole."""
+    """Return a line such as ``D1 512 of 740`` for each selection that was run completely."""
     lines = []
     for selection in Selection:
         score = run.score(selection, listed_tests())
@@ -48,11 +48,11 @@ def score_lines(run: Run) -> list[str]:
 def report_files(
     run: Run, judgement: Judgement | None, previous: Run | None, trend: Sequence[Run]
 ) -> dict[str, str | bytes]:
-    """The files of a report.
+    """Return the report's files by name.
 
     Args:
-        run: What is reported.
-        judgement: The gate's, if there is one.
+        run: The run to report.
+        judgement: The result of the regression gate, if it was used.
         previous: A run to compare with.
         trend: Earlier runs, oldest first.
     """
@@ -74,7 +74,7 @@ def report_files(
 
 
 def comparison_report(first: Run, second: Run) -> Report:
-    """Two runs beside each other, of one server at two times or of two servers."""
+    """Build a report that compares two runs of the same server or of different servers."""
     return Report(
         title=f"S3 conformance: {first.target} and {second.target}",
         verdict=Verdict(

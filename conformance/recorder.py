@@ -1,16 +1,17 @@
-"""A pytest plugin that runs inside the suite's own environment: the standard library and pytest.
+"""A pytest plugin that selects tests and records their results.
 
-It is given a folder with a `plan.json`:
+The plugin runs in the suite's environment, so it may import only the standard library and pytest.
+It reads these fields from `plan.json`:
 
-    conf_files   an s3tests.conf for each set of accounts; worker N uses number N
-    node_ids     the tests to run; a test without parameters here stands for all it has there
-    bucket_prefix  of all buckets, with "{random}" for what a worker adds
-    results      where each result goes, as a line of JSON, the moment it is known
-    exit_status  where pytest's exit status goes when the last test has ended
+    conf_files     an s3tests.conf for each set of accounts (worker N uses file N)
+    node_ids       the tests to run (an ID without parameters selects all its variants)
+    bucket_prefix  the prefix of all buckets, in which each worker fills in "{random}"
+    results        the file to which each result is immediately appended as a JSON line
+    exit_status    the file that receives pytest's exit status after the last test
 
-A bucket that can't be deleted (a lock that no one may lift) would turn every later test into an
-error, since the suite deletes all buckets of its prefix before and after each test. So after a
-test whose buckets could not be deleted, the worker goes on under a new prefix.
+The suite deletes all buckets with its prefix before and after each test, so an undeletable bucket
+(for example, under an object lock) would break every later test. After such a cleanup failure, the
+worker switches to a new prefix.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ def pytest_configure() -> None:
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Keep what was planned. Tests that want an account without buckets come first."""
+    """Keep only the planned tests. Tests that need an account without buckets run first."""
     wanted = set(_plan()["node_ids"])
     kept = [item for item in items if _listed_name(item.nodeid, wanted) is not None]
     kept.sort(key=lambda item: "list_buckets_paginated" not in item.nodeid)
@@ -63,7 +64,7 @@ def _listed_name(node_id: str, wanted: set[str]) -> str | None:
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Leave behind, with its prefix, what can't be deleted."""
+    """Switch to a new bucket prefix after a setup or teardown failure."""
     report = yield
     if report.when in {"setup", "teardown"} and report.failed and call.excinfo is not None:
         functional: Any = importlib.import_module("s3tests.functional")
@@ -75,7 +76,7 @@ def pytest_runtest_makereport(
 
 
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
-    """Write the result down, in the process that hears of all of them."""
+    """Append the result to the results file. Only the xdist controller process writes."""
     if "PYTEST_XDIST_WORKER" in os.environ or (report.when != "call" and report.passed):
         return
     line = {
@@ -90,6 +91,6 @@ def pytest_runtest_logreport(report: pytest.TestReport) -> None:
 
 
 def pytest_sessionfinish(exitstatus: int) -> None:
-    """Say that all is known: what follows, the end of the workers, may hang."""
+    """Record the exit status now, because the shutdown of the workers may hang."""
     if "PYTEST_XDIST_WORKER" not in os.environ:
         Path(_plan()["exit_status"]).write_text(str(int(exitstatus)), encoding="ascii")

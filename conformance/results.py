@@ -1,4 +1,4 @@
-"""What became of each test, and why."""
+"""Test outcomes, failure causes and the results file."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ _RAISED = re.compile(r"^E\s+(.*)$", re.MULTILINE)
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """What became of a listed test; one with parameters has passed if all of them have.
+    """The outcome of a listed test. A parametrized test passes only if all its variants pass.
 
     Attributes:
-        cause: In a line, why it hasn't passed.
-        detail: The end of what pytest said.
+        cause: A one-line reason why the test did not pass.
+        detail: The end of pytest's failure output.
     """
 
     node_id: str
@@ -44,17 +44,17 @@ class Result:
 
     @property
     def has_passed(self) -> bool:
-        """Skipped is not passed."""
+        """Whether the test passed. A skipped test does not count as passed."""
         return self.outcome is Outcome.PASSED
 
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """A whole run.
+    """The results of a conformance run.
 
     Attributes:
-        suite_commit: Of s3-tests.
-        started: ISO 8601, UTC.
+        suite_commit: The commit of s3-tests that was used.
+        started: The start time in ISO 8601 format (UTC).
     """
 
     target: str
@@ -70,7 +70,7 @@ class Run:
         return {result.node_id: result for result in self.results}
 
     def score(self, selection: Selection, tests: Iterable[ListedTest]) -> tuple[int, int] | None:
-        """How many of a selection have passed, of how many; None if it wasn't all run."""
+        """Return the passed and total counts of a selection, or None if it was not fully run."""
         found = self.by_id
         wanted = [test.node_id for test in tests if test.is_in(selection)]
         if not all(node_id in found for node_id in wanted):
@@ -79,7 +79,7 @@ class Run:
 
 
 def collect(lines: Iterable[str], tests: Sequence[ListedTest]) -> tuple[Result, ...]:
-    """The results of `tests`, from what the recorder wrote, in the order of `tests`."""
+    """Build the results of `tests`, in the same order, from the recorder's JSON lines."""
     found: dict[str, list[dict[str, Any]]] = {test.node_id: [] for test in tests}
     for line in lines:
         entry = json.loads(line)
@@ -109,7 +109,7 @@ def _result(node_id: str, entries: list[dict[str, Any]]) -> Result:
 
 
 def cause_of(detail: str) -> str:
-    """A line for what pytest said: the server's error and the operation where there is one."""
+    """Summarize pytest's failure output in a line, using the S3 operation and error if present."""
     if match := _TIMEOUT.search(detail):
         return f"timeout after {match[1]} s"
     if matches := _CLIENT_ERROR.findall(detail):
@@ -125,7 +125,7 @@ def cause_of(detail: str) -> str:
 
 
 def count_causes(results: Iterable[Result]) -> list[tuple[str, int, str]]:
-    """How often each cause kept a test from passing, the most frequent first, with one of them."""
+    """Return (cause, count, example test) for each failure cause, most frequent first."""
     failed = [result for result in results if not result.has_passed]
     first: dict[str, str] = {}
     for result in failed:
@@ -135,15 +135,15 @@ def count_causes(results: Iterable[Result]) -> list[tuple[str, int, str]]:
 
 
 def to_json(run: Run) -> str:
-    """The file that is kept."""
+    """Serialize a run as the contents of the results file."""
     return json.dumps({"format_version": FORMAT_VERSION, **asdict(run)}, indent=1) + "\n"
 
 
 def read_run(path: Path) -> Run:
-    """A run from its file, or from the folder of its report.
+    """Load a run from a results file or a report directory.
 
     Raises:
-        ResultsError: There is none, or a newer version wrote it.
+        ResultsError: The file is missing or invalid, or has a different format version.
     """
     file = path / FILE_NAME if path.is_dir() else path
     try:

@@ -1,11 +1,15 @@
-"""Which tests of the suite count.
+"""Defines the sets of tests that count towards a score.
 
-D1 is what a correct S3 server can pass: what AWS does, and what Ceph does differently and says so.
-D0 is its part that AWS passes as well. D2 is D1 with IAM, STS and SNS. Tests that no server can
-pass, or that test Ceph alone, are in none of them; `all` has them too.
+D1 contains the tests that a correct S3 server can pass: AWS behaviour and Ceph's documented
+deviations from it. D0 is the subset that AWS also passes. D2 extends D1 with IAM, STS and SNS.
+Tests that no server can pass, and Ceph-specific tests, appear only in `all`.
 
-The classes are in lists/classification.csv (id, cls, sub, needs, reason, markers): a standard,
-b Ceph only, c differs from AWS (c3: can't pass anywhere), d standard but needs configuration.
+lists/classification.csv (id, cls, sub, needs, reason, markers) assigns each test a class:
+
+    a  standard
+    b  Ceph only
+    c  differs from AWS (c3: cannot pass on any server)
+    d  standard, but needs configuration
 """
 
 from __future__ import annotations
@@ -21,11 +25,11 @@ _DIFFERENT = frozenset({"c1", "c2"})
 _ACCOUNTS = frozenset({"iam-tenant", "iam-account", "iam-crossacct", "sts-core", "sns"})
 _STORAGE_CLASSES = "storage-classes"
 _WITHOUT_PARAMETERS = "[NOTSET]"
-"""What pytest puts behind a test whose parameters the configuration doesn't give."""
+"""The suffix that pytest appends to a test ID if the configuration supplies no parameters."""
 
 
 class Selection(StrEnum):
-    """A set of tests with a name that results are quoted by."""
+    """A named set of tests for which a score is reported."""
 
     D0 = "D0"
     D1 = "D1"
@@ -35,13 +39,12 @@ class Selection(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ListedTest:
-    """A test of the suite.
+    """A test and its classification.
 
     Attributes:
-        node_id: As pytest names it, without the parameters of tests that have some by
-            configuration.
+        node_id: The pytest node ID, without any parameters that depend on the configuration.
         subclass: See lists/classification.csv.
-        needs: What the configuration has to supply.
+        needs: The features that the configuration must provide.
     """
 
     node_id: str
@@ -52,21 +55,22 @@ class ListedTest:
 
     @property
     def needs_storage_classes(self) -> bool:
-        """Whether it runs in the pass with further storage classes: with them, other tests would
-        run once for each pair of classes.
+        """Whether the test runs in the pass that configures additional storage classes.
+
+        The pass is separate because other tests would otherwise run once for each pair of classes.
         """
         return _STORAGE_CLASSES in self.needs
 
     @property
     def needs_quiet_accounts(self) -> bool:
-        """Whether it disturbs, or is disturbed by, others that use the same accounts."""
+        """Whether the test conflicts with concurrent tests that use the same accounts."""
         file = self.node_id.partition("::")[0]
         return not file.endswith(("test_s3.py", "test_headers.py", "test_s3select.py")) or (
             self.node_id.endswith("test_list_buckets_paginated")
         )
 
     def is_in(self, selection: Selection) -> bool:
-        """Whether it counts."""
+        """Return whether the test belongs to `selection`."""
         if selection is Selection.ALL:
             return True
         if self.standard_class in _STANDARD:
@@ -80,7 +84,7 @@ class ListedTest:
 
 @cache
 def listed_tests() -> tuple[ListedTest, ...]:
-    """All tests of the suite, in its order."""
+    """Return all tests in suite order."""
     text = (files("conformance") / "lists" / "classification.csv").read_text(encoding="utf-8")
     return tuple(
         ListedTest(
@@ -95,5 +99,5 @@ def listed_tests() -> tuple[ListedTest, ...]:
 
 
 def selected_tests(selection: Selection) -> tuple[ListedTest, ...]:
-    """Those that count."""
+    """Return the tests that belong to `selection`."""
     return tuple(test for test in listed_tests() if test.is_in(selection))

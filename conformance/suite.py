@@ -1,5 +1,7 @@
-"""The suite: a checkout of ceph/s3-tests at the commit that the lists were made for, and an
-environment of its own, locked, so that neither a new boto3 nor ours changes the score.
+"""Prepares a checkout of ceph/s3-tests at the pinned commit.
+
+The suite runs in a separate, locked virtual environment, so that a boto3 upgrade cannot change the
+score.
 """
 
 from __future__ import annotations
@@ -31,12 +33,12 @@ _LOCK = "s3-tests.txt"
 
 @dataclass(frozen=True, slots=True)
 class Suite:
-    """A checkout that can be run.
+    """A checkout of the suite that is ready to run.
 
     Attributes:
-        directory: Of the checkout; never written to.
-        commit: Its commit, "unknown" where it has no history.
-        python: The interpreter of its environment.
+        directory: The checkout, which is never modified.
+        commit: The checked-out commit, or "unknown" if there is no Git history.
+        python: The interpreter of the suite's virtual environment.
     """
 
     directory: Path
@@ -45,15 +47,16 @@ class Suite:
 
     @property
     def is_pinned(self) -> bool:
-        """Whether it is the commit that the lists describe."""
+        """Whether the checkout is at the commit that the classification describes."""
         return self.commit.startswith(COMMIT)
 
 
 def prepare_suite(source: str, progress: Progress) -> Suite:
-    """The suite from a folder or a Git URL, ready to run.
+    """Prepare the suite from a directory or a Git URL.
 
     Raises:
-        SuiteError: It can't be cloned, isn't s3-tests, or its environment can't be made.
+        SuiteError: The clone failed, the source is not s3-tests, or the virtual environment
+            could not be created.
     """
     directory = _clone(source, progress) if source.startswith(_REMOTE_PREFIXES) else Path(source)
     if not (directory / "s3tests" / "functional" / "test_s3.py").is_file():

@@ -94,7 +94,7 @@ def test_plain_pulumi_deploys_a_typed_program_without_an_activated_environment(t
     (_directory(terminal) / "Pulumi.yaml").write_text(project)
     terminal.examples = {"--local": f"file://{tmp_path}"}
     terminal.environment["PULUMI_CONFIG_PASSPHRASE"] = "the team's own"
-    # The language host that is built from Go modules is too old to read `virtualenv`.
+    # A language host that an earlier Rucket built and cached does not read `virtualenv`.
     terminal.environment["PULUMI_PYTHON_CMD"] = str(_directory(terminal) / ".venv/bin/python")
 
     terminal.type("pulumi login --local")

@@ -3,6 +3,7 @@
 import hashlib
 import io
 import signal
+import subprocess
 import tarfile
 import tempfile
 import threading
@@ -18,6 +19,7 @@ from rucket_platform.errors import ToolError
 from rucket_platform.tools.build_process import build_process
 from rucket_platform.tools.go_build import MODULES_DIRECTORY, build_from_modules
 from rucket_platform.tools.install import ensure_tools
+from rucket_platform.tools.language_host import wrap_language_host
 from rucket_platform.tools.pinned import (
     EXECUTABLES,
     PULUMI_VERSION,
@@ -142,6 +144,32 @@ def test_any_compatible_pulumi_on_path_wins_over_the_cached_one(
 
     assert tools.directory == (on_path if is_used else cached)
     assert (f"its version is {version}" in output.getvalue()) is not is_used
+
+
+@pytest.mark.parametrize(
+    ("runtime", "expected"),
+    [
+        ("{name: python, options: {virtualenv: my env}}", "my env/bin/python"),
+        ('\n  options:\n    virtualenv: "my env" # ours', "my env/bin/python"),
+        ("python # virtualenv: my env", ""),
+    ],
+)
+def test_the_built_language_host_uses_the_projects_virtual_environment(
+    tmp_path: Path, runtime: str, expected: str
+) -> None:
+    host, python = tmp_path / "pulumi-language-python", tmp_path / "my env" / "bin" / "python"
+    python.parent.mkdir(parents=True)
+    for program in (host, python):
+        program.write_text('#!/bin/sh\necho "$1 $PULUMI_PYTHON_CMD"\n')
+        program.chmod(0o755)
+    (tmp_path / "Pulumi.yaml").write_text(f"name: mine\nruntime: {runtime}\n")
+
+    wrap_language_host(host)
+
+    printed = subprocess.check_output(
+        [host, "engine"], cwd=python.parent, env={"PATH": "/usr/bin:/bin"}, text=True
+    )
+    assert printed == f"engine {expected and tmp_path / expected}\n"
 
 
 def test_a_failed_build_tells_what_go_said(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

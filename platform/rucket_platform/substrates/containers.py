@@ -225,7 +225,8 @@ def _create(engine: DockerClient, plan: NodePlan, user: int) -> Container:
     except ImageNotFound:
         raise SubstrateError(
             f"{_name(plan)}: the engine has no image {plan.image}; build it "
-            f"({user_command('image')}) or pull it (docker pull {plan.image}), or name another one in the stack file"
+            f"({user_command('image')}) or pull it (docker pull {plan.image}), "
+            f"or name another one in the stack file"
         ) from None
 
 

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 from rucket_platform.errors import ToolError
 from rucket_platform.resources import resource
 from rucket_platform.tools.build_process import build_process
+from rucket_platform.tools.language_host import wrap_language_host
 from rucket_platform.tools.pinned import LANGUAGE_HOST_VERSION, PULUMI_VERSION
 
 if TYPE_CHECKING:
@@ -83,6 +84,7 @@ def build_from_modules(destination: Path, show: Callable[[str], None]) -> None:
     for module in (_LANGUAGE_HOST, _ENGINE):
         _build(go, module, destination, show)
     _copy_exec_shim(go, destination)
+    wrap_language_host(destination / _LANGUAGE_HOST.executable)
 
 
 def build_one(module: Module, destination: Path, show: Callable[[str], None]) -> None:

@@ -1,4 +1,4 @@
-"""``rucket admin``: the commands that need the root user's key."""
+"""``rucket admin``: the commands that require the root user's credentials."""
 
 from __future__ import annotations
 

@@ -36,7 +36,7 @@ def list_buckets(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Show all buckets with their owners, and how many objects and bytes are in them."""
+    """List all buckets with their owners, object counts and sizes."""
     answers = pages(connect(endpoint, config), "buckets")
     buckets = [each for answer in answers for each in answer["buckets"]]
     end_with_json({"buckets": buckets}, output)
@@ -58,7 +58,7 @@ def give(
     endpoint: EndpointOption = None,
     config: ConfigOption = None,
 ) -> None:
-    """Give a bucket, with all objects in it, to another user. Grants by ACLs end."""
+    """Transfer a bucket and all its objects to another user. This revokes all ACL grants."""
     connect(endpoint, config).request("PUT", "buckets", name, "owner", body={"user": user})
     typer.echo(f"{name} belongs to {user}")
 
@@ -70,7 +70,7 @@ def status(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Show how far each target is, and the objects that it has refused."""
+    """Show the replication progress of each target and the objects that it has rejected."""
     answer = connect(endpoint, config).request("GET", "replication", bucket)
     end_with_json(answer, output)
     columns: dict[str, Column] = {
@@ -104,7 +104,7 @@ def retry(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Send refused objects to their targets again."""
+    """Send rejected objects to their targets again."""
     answer = connect(endpoint, config).request(
         "POST", "replication", bucket, "retry", body={"all": compare_all}
     )

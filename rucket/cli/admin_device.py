@@ -53,7 +53,7 @@ def list_devices(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """List the devices of a server, with their state, used and free room."""
+    """List the devices of a server with their state, used space and free space."""
     answer = connect(endpoint, config).request("GET", "devices")
     end_with_json(answer, output)
     columns: dict[str, Column] = {
@@ -77,7 +77,7 @@ def forget(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Forget a dead device."""
+    """Forget a failed device."""
     client = connect(endpoint, config)
     number = _number_of(client, name)
     lost: list[dict[str, Any]] = []

@@ -44,9 +44,9 @@ def list_jobs(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Show the jobs of all nodes: progress, last error and next run.
+    """List the jobs on all nodes with their progress, last error and next run.
 
-    A job that the leader does for its cluster is shown there.
+    Cluster-wide jobs are listed under the leader.
     """
     _print(connect(endpoint, config).request("GET", "jobs"), output)
 
@@ -58,9 +58,9 @@ def pause(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Pause a job on all nodes, until it is resumed; restarts don't end the pause.
+    """Pause a job on all nodes until you resume it. The pause persists across restarts.
 
-    What it is doing now is finished first. A paused repair leaves objects under-replicated.
+    The job finishes its current step first. Pausing repair leaves objects under-replicated.
     """
     _switch(name, endpoint, config, output, is_paused=True)
 
@@ -72,13 +72,13 @@ def resume(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Have a paused job go on, on all nodes."""
+    """Resume a paused job on all nodes."""
     _switch(name, endpoint, config, output, is_paused=False)
 
 
 @app.command()
 def start(name: NameArgument, endpoint: EndpointOption = None, config: ConfigOption = None) -> None:
-    """Run a job now, and don't wait for its next run."""
+    """Run a job now instead of waiting for its next scheduled run."""
     connect(endpoint, config).request("POST", "jobs", name, "start")
     typer.echo(f"{name} begins within seconds")
 

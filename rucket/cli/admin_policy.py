@@ -70,7 +70,7 @@ def simulate(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Say whether a request would be allowed, and by which rule. Nothing is changed."""
+    """Show whether a request would be allowed and which rule decides. Changes nothing."""
     bucket, _, key = resource.partition("/")
     body: dict[str, Any] = {
         "action": action,

@@ -36,7 +36,7 @@ def list_users(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """List all users, those of the settings file first."""
+    """List all users, starting with the users in the configuration file."""
     answer = connect(endpoint, config).request("GET", "users")
     end_with_json(answer, output)
     columns: dict[str, Column] = {
@@ -79,7 +79,7 @@ def create_user(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Create a user with an access key, and print its secret: only this once."""
+    """Create a user with an access key. The secret key is shown only once."""
     body = given(
         name=user,
         display_name=display_name,
@@ -116,7 +116,7 @@ def update_user(
 def disable_user(
     user: UserArgument, endpoint: EndpointOption = None, config: ConfigOption = None
 ) -> None:
-    """Refuse the access keys of a user, and of all users below its account."""
+    """Disable the access keys of a user and of all IAM users in its account."""
     connect(endpoint, config).request("PATCH", "users", user, body={"disabled": True})
     typer.echo(f"{user} is disabled; rucket admin user enable {user} undoes it")
 
@@ -125,7 +125,7 @@ def disable_user(
 def enable_user(
     user: UserArgument, endpoint: EndpointOption = None, config: ConfigOption = None
 ) -> None:
-    """Accept the access keys of a disabled user again."""
+    """Re-enable the access keys of a disabled user."""
     connect(endpoint, config).request("PATCH", "users", user, body={"disabled": False})
     typer.echo(f"{user} is enabled")
 
@@ -134,7 +134,7 @@ def enable_user(
 def delete_user(
     user: UserArgument, endpoint: EndpointOption = None, config: ConfigOption = None
 ) -> None:
-    """Delete a user who owns no bucket, with all access keys."""
+    """Delete a user and the user's access keys. The user must not own any buckets."""
     connect(endpoint, config).request("DELETE", "users", user)
     typer.echo(f"deleted user {user}")
 
@@ -182,7 +182,7 @@ def create_access_key(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Create another access key for a user, and print its secret: only this once."""
+    """Create another access key for a user. The secret key is shown only once."""
     body = given(access_key_id=access_key_id) | read_secret(secret_from_stdin)
     answer = connect(endpoint, config).request("POST", "users", user, "access-keys", body=body)
     end_with_json(answer, output)
@@ -196,6 +196,6 @@ def delete_access_key(
     endpoint: EndpointOption = None,
     config: ConfigOption = None,
 ) -> None:
-    """Delete an access key: requests signed with it are refused from then on."""
+    """Delete an access key. Requests signed with it are then rejected."""
     connect(endpoint, config).request("DELETE", "users", user, "access-keys", access_key_id)
     typer.echo(f"deleted access key {access_key_id}")

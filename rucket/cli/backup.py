@@ -74,7 +74,7 @@ def backup(
         ),
     ] = False,
 ) -> None:
-    """Make a backup while the server runs."""
+    """Create a backup while the server is running."""
     settings = load_settings(config, {"storage": {"data_dir": data_dir}})
     configure_logging("warning", pretty=True, process="backup")
     place = target or settings.backup.target

@@ -96,9 +96,9 @@ def status(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Show the leader, the nodes' roles and clocks, as one node sees them.
+    """Show the leader and each node's role and clock offset, as seen by the queried node.
 
-    Only the leader knows how many log entries each node is behind: ask it for these.
+    Only the leader knows how many log entries each node is behind, so query the leader for that.
     """
     answer = connect(endpoint, config).request("GET", "status", prefix=CLUSTER_PREFIX)
     end_with_json(answer, output)
@@ -130,9 +130,9 @@ def list_nodes(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Show the nodes of the cluster, with missing and surplus replicas and fragments of each.
+    """List the nodes of the cluster with their missing and surplus replicas and fragments.
 
-    Only the leader knows how many log entries each node is behind: ask it for these.
+    Only the leader knows how many log entries each node is behind, so query the leader for that.
     """
     answer = connect(endpoint, config).request("GET", "nodes", prefix=CLUSTER_PREFIX)
     end_with_json(answer, output)
@@ -174,8 +174,8 @@ def add_node(
 ) -> None:
     """Add a node to the cluster.
 
-    Start its server with the settings of the other nodes, and itself among cluster.peers. Its share
-    of the objects is copied in the background.
+    Start the new server with the same settings as the other nodes, and include it in its own
+    cluster.peers. Its share of the objects is copied in the background.
     """
     name, equals, address = node.partition("=")
     if not equals:
@@ -199,9 +199,8 @@ def remove_node(
 ) -> None:
     """Remove a node from the cluster.
 
-    Keep it running until list-nodes doesn't show it any more: its data moves to other nodes first.
-
-    --force is for a lost node. If the node is reachable, --force is refused unless three other
+    The node's data moves to other nodes first, so keep it running until list-nodes no longer shows
+    it. Use --force for a lost node. If the node is reachable, --force is refused unless three other
     nodes are reachable and safe-to-destroy agrees.
     """
     query = {"force": str(is_lost).lower(), "dry_run": str(is_planned).lower()}
@@ -242,9 +241,10 @@ def maintenance(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Announce that a node will be down, so that its replicas aren't made elsewhere.
+    """Start a maintenance window for a node, so that its replicas are not rebuilt elsewhere.
 
-    Without it, the other nodes make them once the node is away for cluster.out_after_s.
+    Outside a maintenance window, the other nodes rebuild the replicas of a node that has been down
+    for cluster.out_after_s.
     """
     if bool(duration) == is_over:
         raise ConfigurationError("say how long the node may be away (--for 2h), or --end")
@@ -269,10 +269,10 @@ def finish_upgrade(
         bool, typer.Option("--dry-run", help="Show whether it can be finished, and change nothing.")
     ] = False,
 ) -> None:
-    """Have the release that all nodes run write its own formats; single servers have it, too.
+    """Finalize an upgrade of a cluster or standalone server, enabling the new on-disk formats.
 
-    Until then the release before can be used again, and afterwards it can't. Only needed with
-    storage.finish_upgrades set to manual.
+    You can roll back to the previous release until you run this command, but not afterwards. The
+    command is needed only if storage.finish_upgrades is manual.
     """
     method = "GET" if dry_run else "POST"
     answer = connect(endpoint, config).request(method, "upgrade", prefix=CLUSTER_PREFIX)
@@ -295,7 +295,7 @@ def locate(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Show which nodes have an object's replicas or fragments, and which should."""
+    """Show which nodes store an object's replicas or fragments, and which nodes should."""
     query = {"bucket": bucket, "key": key}
     if version_id is not None:
         query["version_id"] = version_id
@@ -331,9 +331,9 @@ def rebalance(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Show the backlog of moves and repairs, and pause the moves.
+    """Show the rebalancing and repair backlog, or pause and resume rebalancing.
 
-    While paused, only under-replicated objects are repaired.
+    While rebalancing is paused, under-replicated objects are still repaired.
     """
     client = connect(endpoint, config)
     if is_paused is None:
@@ -361,11 +361,11 @@ def recover(
     *,
     is_confirmed: ConfirmedOption = False,
 ) -> None:
-    """Make a single server of one node, when a majority of its cluster is lost for good.
+    """Turn a node into a standalone server after its cluster has permanently lost its majority.
 
-    Choose the node with the most commands: writes that it lacks are lost. Never start the others
-    with their old data again, but keep it. To have a cluster again, give them new data directories,
-    and all nodes the cluster settings.
+    Choose the node with the most commands, because writes that it lacks are lost. Keep the old data
+    of the other nodes, but never start them with it again. To rebuild the cluster, give those nodes
+    new data directories and restore the cluster settings on all nodes.
     """
     leaving = leave_cluster(data_dir, is_confirmed=is_confirmed)
     fields = {
@@ -394,10 +394,10 @@ def keep_blobs(
     *,
     is_confirmed: ConfirmedOption = False,
 ) -> None:
-    """Remove a node's metadata, so that it brings only its blobs to a recovered cluster.
+    """Set a node's metadata aside, so that it can bring its blobs to a recovered cluster.
 
-    After `recover` on one node of more than three, others have blobs that it lacks. After this,
-    they join it as new nodes do, and bring these.
+    In a cluster of more than three nodes, the node on which you ran `recover` lacks some blobs. Run
+    this command on the other surviving nodes. They then join as new nodes and keep their blobs.
     """
     kept = keep_blobs_alone(data_dir, is_confirmed=is_confirmed)
     if not is_confirmed:
@@ -414,7 +414,7 @@ def _missing(work: list[int] | None, *, is_counting: bool) -> str:
 
 
 def _seconds(text: str) -> int:
-    """How long somebody means by ``2h``."""
+    """Converts a duration such as ``2h`` to seconds."""
     number, unit = text[:-1], text[-1:]
     if unit not in _SECONDS or not (number.isascii() and number.isdecimal() and int(number)):
         raise ConfigurationError(f"{text!r} is no duration; write 90m, 2h or 1d")

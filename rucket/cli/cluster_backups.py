@@ -1,4 +1,4 @@
-"""Backups of the whole store, for `rucket backup`, `restore` and `verify`."""
+"""Whole-store backup operations for `rucket backup`, `restore` and `verify`."""
 
 from __future__ import annotations
 
@@ -30,7 +30,9 @@ if TYPE_CHECKING:
 
 
 def has_cluster_backups(place: str) -> bool:
-    """Whether backups of a whole store are there, or can be alone."""
+    """Whether `place` contains whole-store backups, or is an S3 URL, which can hold no other
+    kind.
+    """
     return place.startswith(S3_SCHEME) or any(
         (Path(place) / name).is_dir() for name in (COMPLETE, UNFINISHED)
     )
@@ -46,7 +48,7 @@ def _absolute(place: str) -> str:
 def make(
     settings: Settings, place: str, keep: int | None, *, skip_damaged: bool, trusts_target: bool
 ) -> MadeBackup:
-    """Makes a backup of the whole store."""
+    """Creates a backup of the whole store."""
 
     async def run() -> MadeBackup:
         async with access_store(settings) as (known, gateway):
@@ -65,7 +67,7 @@ def make(
 
 
 def restore(settings: Settings, place: str, name: str) -> tuple[ClusterBackup, RestoreReport]:
-    """Restores a backup into the store that runs here."""
+    """Restores a backup into the store that is running on this machine."""
 
     async def run() -> tuple[ClusterBackup, RestoreReport]:
         async with access_store(settings) as (known, gateway):
@@ -79,7 +81,7 @@ def restore(settings: Settings, place: str, name: str) -> tuple[ClusterBackup, R
 
 
 def verify(settings: Settings, place: str) -> VerifyReport:
-    """Reads all backups that are there."""
+    """Reads and verifies all backups at `place`."""
 
     async def run() -> VerifyReport:
         with closing(AsyncioTasks(1)) as tasks:

@@ -86,7 +86,7 @@ def lost_objects(
     """List the objects that have too few fragments or replicas to be read.
 
     An object is lost if all nodes have responded, and unavailable if a node that is down may hold
-    what is missing. The exit code is 0 if there are no such objects, and 1 otherwise.
+    the missing data. The exit code is 0 if there are no such objects, and 1 otherwise.
     """
     client, after = connect(endpoint, config), ""
     found: dict[tuple[str, ...], dict[str, Any]] = {}

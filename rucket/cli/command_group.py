@@ -1,4 +1,4 @@
-"""Commands below a command, as all of `rucket` show theirs."""
+"""Command groups with a consistent help layout."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing_extensions import override
 
 
 class CommandGroup(TyperGroup):
-    """Says of each command what it is for in whole sentences, however narrow the terminal is."""
+    """Lists each subcommand with its full summary, however narrow the terminal is."""
 
     @override
     def format_commands(self, ctx: Any, formatter: Any) -> None:
@@ -27,7 +27,7 @@ class CommandGroup(TyperGroup):
 def command_group(
     name: str, about: str, *, epilog: str | None = None, has_completion: bool = False
 ) -> typer.Typer:
-    """A command that has commands below it, and shows its help without one."""
+    """Creates a command group that shows its help when it is run without a subcommand."""
     group = typer.Typer(
         name=name,
         help=about,
@@ -37,5 +37,5 @@ def command_group(
         add_completion=has_completion,
         rich_markup_mode=None,
     )
-    group.callback()(lambda: None)  # or one command below it would be taken for the whole
+    group.callback()(lambda: None)  # otherwise typer collapses a single-command group
     return group

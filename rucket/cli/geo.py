@@ -59,9 +59,9 @@ def status(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Show the replication backlog and lag from this region to each other one.
+    """Show the replication backlog and lag from this region to each other region.
 
-    Ask each region for its own.
+    Query each region separately to see its outgoing replication.
     """
     answer = connect(endpoint, config).request("GET", "status", prefix=PREFIX)
     end_with_json(answer, output)
@@ -101,10 +101,10 @@ def join(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Merge the objects that this region had before with those of the other regions.
+    """Merge this region's existing objects with the objects of the other regions.
 
-    Buckets of the same name and owner become one. Where both have a key, the newest object is
-    current, and the other one is kept: see rucket geo conflicts.
+    Buckets with the same name and owner are merged. If a key exists on both sides, the newer object
+    becomes current and the older object is kept. See rucket geo conflicts.
     """
     body = {"dry_run": not is_confirmed}
     answer = connect(endpoint, config).request("POST", "join", body=body, prefix=PREFIX)
@@ -130,7 +130,7 @@ def conflicts(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Show conflicts: versions that lost against one written in another region at the same time."""
+    """List the object versions that lost to a concurrent write in another region."""
     client = connect(endpoint, config)
     versions: list[dict[str, Any]] = []
     after = ""
@@ -180,7 +180,7 @@ def restore(
     endpoint: EndpointOption = None,
     config: ConfigOption = None,
 ) -> None:
-    """Make a conflicting version the current one, in all regions."""
+    """Make a conflicting version the current version in all regions."""
     body = {"bucket": bucket, "key": key, "id": conflict_id}
     connect(endpoint, config).request("POST", "conflicts", "restore", body=body, prefix=PREFIX)
     typer.echo(f"{bucket}/{key} is current again")
@@ -210,7 +210,7 @@ def bucket(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Show or change a bucket's home region, consistency and reads."""
+    """Show or change a bucket's home region, consistency level and read routing."""
     client = connect(endpoint, config)
     change = given(home_region=home, consistency=consistency, reads=reads)
     if change:

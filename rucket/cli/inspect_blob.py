@@ -36,7 +36,7 @@ def inspect_blob_file(
     data_dir: DataDirOption = None,
     output: Annotated[Format, typer.Option("-f", "--format", help="How to print.")] = Format.TEXT,
 ) -> None:
-    """Show the footer of a blob, and which of its blocks are as they were written."""
+    """Show the location of a blob and which of its blocks are intact."""
     if Path(blob).is_file():
         file = inspect_blob(OsDisk(), blob)
         fields, is_whole = _fields_of_file(file), file.is_whole

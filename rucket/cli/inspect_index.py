@@ -91,7 +91,7 @@ def _table(name: str) -> Table:
 
 
 def _start(index: SqliteIndexReader, table: Table, bucket: str | None, prefix: str) -> bytes:
-    """How the keys of the rows that are wanted begin."""
+    """Returns the key prefix of the requested rows."""
     try:
         is_hexadecimal = prefix.startswith(_HEXADECIMAL)
         start = bytes.fromhex(prefix[2:]) if is_hexadecimal else prefix.encode()

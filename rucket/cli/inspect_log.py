@@ -50,7 +50,7 @@ def inspect_log(
 
 
 def _segments(path: Path) -> tuple[Path, str | None]:
-    """The directory of the log, and the segment that is meant, if it is one."""
+    """Returns the log directory, and the segment name if `path` is a single segment."""
     if path.is_file():
         return path.parent, path.name
     for directory in (path / _LOG_DIRECTORY, path):
@@ -60,7 +60,7 @@ def _segments(path: Path) -> tuple[Path, str | None]:
 
 
 class _Shown:
-    """Prints what lies between the first record wanted and the limit."""
+    """Prints the records from the first requested record up to the limit."""
 
     def __init__(self, first: int, limit: int, *, is_json: bool) -> None:
         self._first = first
@@ -69,11 +69,11 @@ class _Shown:
 
     @property
     def is_full(self) -> bool:
-        """Whether all that is wanted has been shown."""
+        """Whether the record limit has been reached."""
         return self._left <= 0
 
     def show(self, reading: SegmentReading) -> None:
-        """Prints a segment, unless all of it comes before what is wanted."""
+        """Prints a segment, unless it ends before the first requested record."""
         last = reading.frames[-1][1].last_sequence_number if reading.frames else 0
         if reading.frames and last < self._first and reading.damage is None:
             return

@@ -70,10 +70,10 @@ def inspect_segment(
 
 
 def _records(directory: DataDirectory, segment_id: bytes) -> Iterator[FoundRecord]:
-    """The records of a segment, whatever device it is on.
+    """Yields the records of a segment from whichever device stores it.
 
     Raises:
-        FileNotFoundError: it is on none.
+        FileNotFoundError: no device has the segment.
     """
     for device in open_node_devices(directory).by_number.values():
         try:

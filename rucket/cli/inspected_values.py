@@ -1,4 +1,4 @@
-"""Values from disk in a form that can be printed: no secret, no object's bytes, only sizes."""
+"""Converts stored values for display. Secrets and object data are replaced by their sizes."""
 
 from __future__ import annotations
 
@@ -15,15 +15,17 @@ from rucket.model.hlc import HlcTimestamp
 
 _SIZE_ONLY = frozenset({"sealed_secret", "inline", "wrapped_key"})
 _ENCRYPTION_RECORDS = frozenset({"encryption", "expected", "record"})
-_DOCUMENTS = frozenset({"configurations", "document"})  # of buckets: text
+_DOCUMENTS = frozenset({"configurations", "document"})  # bucket configurations, shown as text
 _STAMPS = frozenset({"hlc", "created_hlc", "initiated_hlc", "since_hlc"})
 _MS_PER_S = 1000
 
 
 def printable(value: object, name: str = "") -> Any:
-    """`value` as JSON can hold it. Bytes become hexadecimal digits; those that are a secret or an
-    object's become their size; a bucket's documents become text, records their fields by name;
-    stamps get their time.
+    """Converts `value` to a JSON-compatible form.
+
+    Bytes become hexadecimal strings, except that secrets and object data are reduced to their size.
+    Bucket configurations become text, records become dictionaries, and HLC timestamps gain a
+    readable time.
     """
     match value:
         case bytes():
@@ -55,7 +57,7 @@ def _printable_bytes(value: bytes, name: str) -> Any:
 
 
 def time_of(hlc: int) -> str:
-    """The wall-clock part of a stamp, RFC 3339; empty if no calendar has it."""
+    """Formats the physical part of an HLC timestamp as RFC 3339. Empty if it is out of range."""
     try:
         moment = datetime.fromtimestamp(HlcTimestamp(hlc).physical_ms / _MS_PER_S, UTC)
     except (OverflowError, ValueError, OSError):
@@ -64,5 +66,5 @@ def time_of(hlc: int) -> str:
 
 
 def one_line(value: object) -> str:
-    """`value`, printable, as JSON on one line."""
+    """Formats `value` as a single line of JSON."""
     return json.dumps(printable(value), ensure_ascii=False)

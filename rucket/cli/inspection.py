@@ -1,4 +1,4 @@
-"""``rucket inspect``: what is on disk, for people and for scripts."""
+"""``rucket inspect``, which shows on-disk data as text or JSON."""
 
 from __future__ import annotations
 

@@ -1,12 +1,12 @@
-"""The command ``rucket``: one file a command, loaded when it is called.
+"""The ``rucket`` command. Each subcommand is a module that is loaded on demand.
 
-Commands raise; here alone an error becomes a line on standard error and an exit code::
+Subcommands raise errors, and only this module converts them to a message and an exit code::
 
-    0  done, or drained
-    1  operating error: something outside has to be mended
-    2  a wrong setting or a wrong command line
+    0  success, or a clean shutdown
+    1  an operational error that the operator must fix
+    2  an invalid setting or command line
 
-``RUCKET_DEBUG=1`` shows where an error came from as well.
+``RUCKET_DEBUG=1`` adds a traceback.
 """
 
 from __future__ import annotations
@@ -35,7 +35,9 @@ _COMMANDS: Final = {
     "repair": "rucket.cli.repair",
     "version": "rucket.cli.version",
 }
-"""Modules that have an ``app``. Loading all of them takes as long as a short command."""
+"""The module with the ``app`` of each subcommand. Loading them all takes as long as a short
+command.
+"""
 
 _EXIT_OPERATING_ERROR: Final = 1
 _EXIT_CONFIGURATION_ERROR: Final = 2
@@ -61,12 +63,12 @@ traceback to errors.
 
 
 class _LoadedWhenCalled(CommandGroup):
-    """The commands of `_COMMANDS`."""
+    """A command group that imports each module in `_COMMANDS` on first use."""
 
     def __init__(self, **settings: Any) -> None:
         super().__init__(**settings)
         names: dict[str, Any] = dict.fromkeys(_COMMANDS)
-        self.commands = names  # for suggestions after a mistyped one
+        self.commands = names  # used for suggestions after a typo
 
     def list_commands(self, ctx: object) -> list[str]:  # noqa: ARG002 -- the base class's signature
         return list(_COMMANDS)
@@ -78,8 +80,8 @@ class _LoadedWhenCalled(CommandGroup):
 
 
 def _load(module: str) -> Any:
-    """Imports a module without the cyclic collector: it takes a fifth of the time, and finds
-    nothing, as what modules make stays.
+    """Imports a module with the cyclic garbage collector disabled. The collector would take a fifth
+    of the import time and free nothing.
     """
     gc.disable()
     try:
@@ -115,11 +117,11 @@ def rucket(
         ),
     ] = False,
 ) -> None:
-    """Carries the help of the whole program."""
+    """The root command, which holds the global options."""
 
 
 def main() -> None:
-    """Runs the command line and ends the process."""
+    """Runs the command line and exits the process."""
     try:
         app(prog_name="rucket")
     except ConfigurationError as error:

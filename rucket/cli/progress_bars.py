@@ -1,4 +1,4 @@
-"""How far a long command is."""
+"""Progress bars for long-running commands."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TaskID, TextC
 
 
 class ProgressBars:
-    """A bar for each stage, on standard error, where that is a terminal."""
+    """Shows a progress bar for each stage on standard error, if that is a terminal."""
 
     def __init__(self) -> None:
         console = Console(stderr=True)

@@ -52,7 +52,7 @@ def rebuild(
         typer.Option("--accept-loss", help="Build it even if acknowledged records are lost."),
     ] = False,
 ) -> None:
-    """Build the index of a stopped server again."""
+    """Rebuild the index of a stopped server."""
     settings = load_settings(config, {"storage": {"data_dir": data_dir}})
     configure_logging("warning", pretty=True, process="rebuild-index")
     if checkpoint is not None and from_log:

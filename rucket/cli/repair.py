@@ -1,4 +1,4 @@
-"""``rucket repair``: an operator's decisions about lost data."""
+"""``rucket repair``: the recovery commands that may lose data and need an operator's consent."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def accept(
     *,
     yes: ConfirmedOption = False,
 ) -> None:
-    """Go on from the index: the log has lost records that the index shows."""
+    """Continue from the index after the log has lost records that the index has applied."""
     settings = load_settings(config, {"storage": {"data_dir": data_dir}})
     configure_logging("warning", pretty=True, process="repair")
     key = settings.auth.sealing_key_bytes

@@ -49,7 +49,7 @@ def repair_log(
         bool, typer.Option("--dry-run", help="Only say what would be done; so it is without --yes.")
     ] = False,
 ) -> None:
-    """Repair a log with acknowledged records that can't be read."""
+    """Repair a log in which acknowledged records are unreadable."""
     if is_confirmed and is_dry_run:
         raise typer.BadParameter("--yes and --dry-run contradict each other")
     storage = load_settings(config, {"storage": {"data_dir": data_dir}}).storage

@@ -110,7 +110,7 @@ def serve(
         ),
     ] = False,
 ) -> None:
-    """Start a server, in the foreground."""
+    """Start a server in the foreground."""
     flags = {
         "server": {"bind": bind},
         "storage": {"data_dir": data_dir},
@@ -133,7 +133,7 @@ def serve(
 
 
 def _greet(settings: Settings) -> None:
-    """Tells the person at the terminal what to do now."""
+    """Prints the startup banner with the endpoints and suggested next commands."""
     if settings.logging.format != "pretty":
         return
     server = settings.server
@@ -158,5 +158,5 @@ Rucket {VERSION} is ready.
   make a user        rucket admin user create NAME -e {server.endpoint}
   end                Ctrl-C
 """
-    with contextlib.suppress(OSError):  # nobody has to listen
+    with contextlib.suppress(OSError):  # standard output may be closed
         typer.echo(text)

@@ -1,4 +1,4 @@
-"""The options that say which server a command is about that works on its files."""
+"""Options shared by the commands that work directly on a server's files."""
 
 from __future__ import annotations
 

@@ -70,7 +70,7 @@ def verify(
         Format, typer.Option("-f", "--format", help="How to print the report.")
     ] = Format.TEXT,
 ) -> None:
-    """Read a whole data directory, and report damage."""
+    """Read a whole data directory and report any corruption."""
     is_local = backup is not None and not has_cluster_backups(backup)
     verified = Path(backup) if backup is not None and is_local else data_dir
     settings = load_settings(config, {"storage": {"data_dir": verified}})

@@ -1,4 +1,4 @@
-"""Accepts connections, and waits where the system has no means left for them."""
+"""Accepts connections, and backs off when the system runs out of descriptors or memory."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 ACCEPT_AGAIN_AFTER_S: Final = 1.0
-"""How long nobody is accepted when the system has no means left for it."""
+"""The pause before accepting again after resource exhaustion."""
 
 ACCEPTED_AT_ONCE: Final = 64
 
@@ -22,11 +22,11 @@ _logger = logging.getLogger(__name__)
 
 
 class Acceptor:
-    """Listens on a socket, from now on.
+    """Accepts connections on a socket, starting immediately.
 
     Args:
-        listening: not blocking; closed by `close`.
-        accepted: is given each connection, which doesn't block either.
+        listening: a non-blocking listening socket, which `close` closes.
+        accepted: called with each new connection, which is also non-blocking.
     """
 
     def __init__(self, listening: socket.socket, accepted: Callable[[socket.socket], None]) -> None:
@@ -37,7 +37,7 @@ class Acceptor:
         self._listen()
 
     def close(self) -> None:
-        """Accepts no more. To be called once."""
+        """Stops accepting connections. Call only once."""
         if self._again is not None:
             self._again.cancel()
         self._loop.remove_reader(self._socket)
@@ -67,7 +67,7 @@ class Acceptor:
 
 
 async def first_bytes(client: socket.socket, count_max: int) -> bytes:
-    """Waits for some bytes, and leaves them where they are; nothing, where the client has left."""
+    """Waits for data and returns it without consuming it. Returns empty bytes on disconnect."""
     loop, readable = asyncio.get_running_loop(), asyncio.Event()
     loop.add_reader(client, readable.set)
     try:
@@ -78,9 +78,9 @@ async def first_bytes(client: socket.socket, count_max: int) -> bytes:
 
 
 def for_transport(client: socket.socket) -> socket.socket:
-    """The connection, for a transport that alone closes it: `client` is closed from now on.
+    """Detaches a socket, so that only the transport that receives it can close it.
 
-    Otherwise who gives up a handshake that is over already would close the connection of a
-    transport that lives on, and that would act on the next connection with the same descriptor.
+    Otherwise, cancelling a handshake that has just finished could close the descriptor of a live
+    transport. That transport would then act on the next connection to reuse the descriptor.
     """
     return socket.socket(client.family, client.type, client.proto, client.detach())

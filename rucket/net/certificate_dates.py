@@ -1,4 +1,4 @@
-"""From when to when a certificate is valid."""
+"""Checks the validity period of a certificate."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ if TYPE_CHECKING:
 
 
 def why_refused(certificate: Path, wall_ms: int) -> str:
-    """Why clients refuse a certificate in PEM, as far as its dates say; else nothing.
+    """Returns why a PEM certificate is outside its validity period, or an empty string.
 
     Raises:
-        OSError, ValueError: it can't be read.
+        OSError, ValueError: the certificate cannot be read.
     """
     shown = x509.load_pem_x509_certificate(certificate.read_bytes())
     now = dt.datetime.fromtimestamp(wall_ms / 1000, dt.UTC)

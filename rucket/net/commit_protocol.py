@@ -1,23 +1,32 @@
-"""Messages between gateways and the node process.
+"""The protocol between the gateways and the node process.
 
-A connection begins with a hello in both directions; then the gateway sends requests, and the node
-answers each, in any order. All numbers are little-endian.
+A connection starts with a hello in each direction. The gateway then sends requests, and the node
+responds in any order. All integers are little-endian::
 
-    hello     "RKTC", format_version u16, feature_level u16, position u64
-    request   kind u8, request id u64, payload   (1 commit: a command; 2 status: nothing;
-                                                  3 sync: nothing;
-                                                  4 repeated commit: position u64, a command;
-                                                  5 barrier: nothing; 6 cluster: nothing)
-    answer    kind u8, request id u64, payload   (1 outcome: position u64, an outcome;
-                                                  2 storage full: why; 3 refused: why; 4 ready;
-                                                  5 overloaded: why; 6 synced, or past the
-                                                  barrier; 7 majority lost: why; 8 cluster: how the
-                                                  node sees it, as MessagePack)
+    hello      "RKTC", format_version u16, feature_level u16, position u64
 
-A position is a place in the log: in a hello and an answer of the node, how far it has applied it (a
-gateway's hello has 0). A commit that is sent again carries the position its gateway knew when it
-sent it first. Where the node no longer knows what became of all commands since then, it refuses:
-it can't tell whether this one was among them.
+    request    kind u8, request ID u64, payload
+               1 commit           a command
+               2 status
+               3 sync
+               4 repeated commit  position u64, a command
+               5 barrier
+               6 cluster
+
+    response   kind u8, request ID u64, payload
+               1 outcome          position u64, an outcome
+               2 storage full     reason
+               3 refused          reason
+               4 ready
+               5 overloaded       reason
+               6 synced, or barrier passed
+               7 majority lost    reason
+               8 cluster          the node's cluster view, as MessagePack
+
+A position is a log sequence number. The node sends the position that it has applied, and a
+gateway's hello contains 0. A repeated commit carries the position that the gateway knew at the
+first attempt. If the node no longer has the outcomes of all commands since that position, it
+refuses the commit, because it cannot rule out a duplicate.
 """
 
 from __future__ import annotations
@@ -40,7 +49,7 @@ _OUTCOME_START = struct.Struct("<BQQ")
 
 
 class RequestKind(enum.IntEnum):
-    """The requests of a gateway."""
+    """The types of request that a gateway sends."""
 
     COMMIT = 1
     STATUS = 2
@@ -51,7 +60,7 @@ class RequestKind(enum.IntEnum):
 
 
 class AnswerKind(enum.IntEnum):
-    """The answers of the node process."""
+    """The types of response that the node process sends."""
 
     OUTCOME = 1
     STORAGE_FULL = 2
@@ -64,19 +73,19 @@ class AnswerKind(enum.IntEnum):
 
 
 def encode_hello(position: int = 0) -> bytes:
-    """The first message in each direction."""
+    """Encodes the first message in each direction."""
     return _HELLO.pack(_MAGIC, PROTOCOL_FORMAT_VERSION, FEATURE_LEVEL, position)
 
 
 def check_hello(message: bytes) -> int:
-    """Accepts the other side's hello.
+    """Validates the peer's hello.
 
     Returns:
-        Its position.
+        The peer's position.
 
     Raises:
-        ConnectionLostError: it isn't a hello.
-        UnknownFormatError: the other side is of another version.
+        ConnectionLostError: the message is not a hello.
+        UnknownFormatError: the peer uses a different protocol version.
     """
     if len(message) < _HELLO_START.size or not message.startswith(_MAGIC):
         raise ConnectionLostError("the other side doesn't speak the commit protocol")
@@ -90,20 +99,20 @@ def check_hello(message: bytes) -> int:
 
 
 def encode(kind: int, request_id: int, payload: bytes = b"") -> bytes:
-    """A request or an answer."""
+    """Encodes a request or a response."""
     return _HEADER.pack(kind, request_id) + payload
 
 
 def encode_outcome_answer(request_id: int, position: int, outcome: bytes) -> bytes:
-    """The answer to a commit, from how far the node has applied the log, and an outcome."""
+    """Encodes the response to a commit from the node's applied position and the outcome."""
     return _OUTCOME_START.pack(AnswerKind.OUTCOME, request_id, position) + outcome
 
 
 def decode(message: bytes) -> tuple[int, int, bytes]:
-    """Kind, request id and payload of a request or an answer.
+    """Returns the kind, request ID and payload of a request or a response.
 
     Raises:
-        ConnectionLostError: it is too short to be one.
+        ConnectionLostError: the message is too short.
     """
     try:
         kind, request_id = _HEADER.unpack_from(message)
@@ -113,16 +122,15 @@ def decode(message: bytes) -> tuple[int, int, bytes]:
 
 
 def encode_position(position: int) -> bytes:
-    """The prefix of the payload of a repeated commit."""
+    """Encodes the position that prefixes the payload of a repeated commit."""
     return _POSITION.pack(position)
 
 
 def split_position(payload: bytes) -> tuple[int, bytes]:
-    """The position that the payload of a repeated commit, or of an outcome, begins with, and the
-    rest of it.
+    """Splits the payload of a repeated commit or an outcome into the position and the remainder.
 
     Raises:
-        ConnectionLostError: it is too short.
+        ConnectionLostError: the payload is too short.
     """
     try:
         (position,) = _POSITION.unpack_from(payload)

@@ -28,10 +28,10 @@ if TYPE_CHECKING:
 
 
 class CommitSink(Protocol):
-    """Where commands go (`rucket.store.store.Store`)."""
+    """The receiver of commands, which is `rucket.store.store.Store` in production."""
 
     applied_sequence_number: int
-    """How far the log has been applied."""
+    """The sequence number of the last applied record."""
 
     def submit(
         self,
@@ -39,35 +39,34 @@ class CommitSink(Protocol):
         done: Callable[[Outcome | OperatingError], None],
         first_sent_at: int | None = None,
     ) -> None:
-        """Takes an encoded command; calls `done` once, with what became of it or why it wasn't
-        taken. One that was sent before, when the log had been applied up to `first_sent_at`, isn't
-        carried out a second time.
+        """Submits an encoded command, and calls `done` once with the outcome or the error.
+
+        For a retry, `first_sent_at` is the applied position at the first attempt. A retried command
+        is never applied twice.
         """
         ...
 
     def request_sync(self, done: Callable[[OperatingError | None], None]) -> None:
-        """Calls `done` once, when everything that the index shows now survives a power cut, or
-        with why that can't be said.
-        """
+        """Calls `done` once, when everything now in the index is durable or the sync has failed."""
         ...
 
     def request_barrier(self, done: Callable[[OperatingError | None], None]) -> None:
-        """Calls `done` once, when the index shows everything that was acknowledged before the call,
-        or with why that can't be said.
+        """Calls `done` once, when the index has applied every previously acknowledged write or the
+        barrier has failed.
         """
         ...
 
     def is_ready(self) -> bool:
-        """Whether commands are taken."""
+        """Whether commands are being accepted."""
         ...
 
 
 class CommitServer:
-    """Answers the gateways of this node.
+    """Serves the commit protocol to this node's gateways.
 
     Args:
-        sink: where commands go.
-        cluster: how the node sees its cluster; None for one that is on its own.
+        sink: receives the commands.
+        cluster: returns the node's cluster view. None on a standalone server.
     """
 
     def __init__(
@@ -81,7 +80,7 @@ class CommitServer:
         self._cluster = cluster
 
     async def listen(self, endpoint: str) -> Listener:
-        """Takes connections from now on."""
+        """Starts accepting connections."""
         return await self._transport.listen(endpoint, self._serve)
 
     async def _serve(self, connection: Connection) -> None:
@@ -124,7 +123,8 @@ class CommitServer:
         else:
             position = self._sink.applied_sequence_number
             answer = encode_outcome_answer(request_id, position, encode_outcome(outcome))
-        # A gateway that is gone will ask again over a new connection, with the same commit id.
+        # If the connection is lost, the gateway retries on a new connection with the same commit
+        # ID.
         connection.send(answer)
 
 

@@ -1,16 +1,15 @@
-"""Members of a cluster by DNS: a `MemberFinder`.
+"""A `MemberFinder` that discovers cluster nodes through DNS.
 
 ::
 
-    _rucket._tcp.store.example.com    SRV 0 0 9002 node-1.example.com     node-1, at the port there
-    rucket.default.svc.cluster.local  SRV 0 0 …    rucket-0.rucket.def…   rucket-0, at ours
+    _rucket._tcp.store.example.com    SRV 0 0 9002 node-1.example.com    node-1, port from SRV
+    rucket.default.svc.cluster.local  SRV 0 0 …    rucket-0.rucket.def…  rucket-0, configured port
+    node-1.example.com                A 10.0.0.1                         or AAAA
 
-    node-1.example.com                A 10.0.0.1                          or AAAA
-
-A member's name is the first label of its host. Kubernetes answers the second question for a
-headless service with a record for each port of each pod; where pods have no names of their own, as
-in a Deployment, the label is the address, and they aren't taken: the next pod would have another.
-Sources: RFC 2782; Kubernetes DNS-Based Service Discovery 2.4.
+A node's name is the first label of its host name. For a headless service, Kubernetes returns an SRV
+record for each port of each pod. Pods without stable names, as in a Deployment, have their address
+as the label. Such pods are rejected, because a replacement pod would get a different name. Sources:
+RFC 2782 and Kubernetes DNS-Based Service Discovery 2.4.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 ANSWER_S: Final = 5.0
-"""How long one question may take, over all servers and tries."""
+"""The total timeout of a query, across all servers and retries."""
 
 HOSTS_MAX: Final = 100
 
@@ -36,16 +35,16 @@ _TRY_S: Final = 2.0
 
 
 class _NoAnswerError(Exception):
-    """DNS doesn't answer, or not so that it can be understood; the message says what was asked."""
+    """A DNS query failed or returned an unusable result. The message names the query."""
 
 
 class DnsMembers(MemberFinder):
-    """Asks DNS.
+    """Finds nodes through SRV records.
 
     Args:
-        name: whose SRV records name the members; a whole name, without the dot at its end.
-        port: of all members; None: the one in their records.
-        server: who is asked, an address and a port; None: those in ``/etc/resolv.conf``.
+        name: the fully qualified name of the SRV records, without a trailing dot.
+        port: the port of all nodes, or None to use the ports in the records.
+        server: the address and port of the DNS server, or None to use ``/etc/resolv.conf``.
     """
 
     def __init__(self, name: str, port: int | None, server: tuple[str, int] | None) -> None:
@@ -105,11 +104,11 @@ class DnsMembers(MemberFinder):
         return resolver
 
     def _hosts(self, resolver: dns.resolver.Resolver) -> dict[str, list[int]]:
-        """The ports of each host that is named, both sorted."""
+        """Returns the ports of each host in the SRV records, with hosts and ports sorted."""
         hosts: dict[str, set[int]] = {}
         for record in _ask(resolver, self._name, "SRV"):
             host = record.target.to_text(omit_final_dot=True).lower()
-            if host != ".":  # which says that there is no such service
+            if host != ".":  # "." means that the service does not exist
                 hosts.setdefault(host, set()).add(self._port or record.port)
         if len(hosts) > HOSTS_MAX:
             raise _NoAnswerError(
@@ -119,7 +118,7 @@ class DnsMembers(MemberFinder):
 
 
 def _address_of(resolver: dns.resolver.Resolver, host: str) -> str:
-    """The same one for all who ask; empty if there is none."""
+    """Resolves a host to the same address for every caller. Returns "" if there is no address."""
     for kind in ("A", "AAAA"):
         if addresses := sorted(record.address for record in _ask(resolver, host, kind)):
             return str(addresses[0])
@@ -127,10 +126,10 @@ def _address_of(resolver: dns.resolver.Resolver, host: str) -> str:
 
 
 def _ask(resolver: dns.resolver.Resolver, name: str, kind: str) -> Iterator[Any]:
-    """Records; none where there is no such name or none of that kind.
+    """Yields the matching records. Yields nothing if the name or the record type does not exist.
 
     Raises:
-        _NoAnswerError: nobody knows.
+        _NoAnswerError: the query failed.
     """
     try:
         yield from resolver.resolve(f"{name}.", kind, raise_on_no_answer=False).rrset or ()

@@ -1,8 +1,8 @@
-"""Members of a cluster by the tags of machines: a `MemberFinder` on EC2's API, or one like it.
+"""A `MemberFinder` that discovers cluster nodes by instance tag through the EC2 API.
 
-One signed question, DescribeInstances, with the keys that it is given, to the URL that it is given.
-No client library has a hand in it: those look for keys, regions and proxies by themselves, in the
-end at the metadata service. Source: Amazon EC2 API Reference, "DescribeInstances".
+The finder sends a signed DescribeInstances request to the configured URL with the configured keys.
+It avoids the AWS client libraries, which search for credentials, regions and proxies on their own
+and fall back to the metadata service. Source: Amazon EC2 API Reference, "DescribeInstances".
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     import ssl
 
 Sign = Callable[[str, str, str], dict[str, str]]
-"""Headers that sign a GET of a host, a path and a query; the host is as its header has it."""
+"""Returns the signature headers for a GET, given the Host header, the path and the query."""
 
 ANSWER_S: Final = 10.0
 ANSWER_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
@@ -38,15 +38,15 @@ _REASON_LENGTH_MAX: Final = 300
 
 @dataclass(frozen=True, slots=True)
 class Ec2Question:
-    """The query, and its endpoint.
+    """The discovery query and its endpoint.
 
     Attributes:
-        url: of the API; http or https.
-        tag, value: what members have.
-        name_tag: the tag that has a member's name; empty: it is that of its host.
-        port: of all members.
-        sign: with the keys.
-        tls: None for http.
+        url: the http or https URL of the API.
+        tag, value: the tag that identifies the cluster's instances.
+        name_tag: the tag that contains the node name. If empty, the host name is used.
+        port: the port of all nodes.
+        sign: signs a request with the configured keys.
+        tls: the TLS context, or None for plain HTTP.
     """
 
     url: str
@@ -59,11 +59,11 @@ class Ec2Question:
 
 
 class _NoAnswerError(Exception):
-    """The API refuses, or isn't there; the message says why."""
+    """The API is unreachable or rejected the request. The message gives the reason."""
 
 
 class Ec2Members(MemberFinder):
-    """Asks the API."""
+    """Finds nodes with DescribeInstances."""
 
     def __init__(self, question: Ec2Question) -> None:
         self._question = question
@@ -99,10 +99,10 @@ class Ec2Members(MemberFinder):
         return FoundMembers(members, tuple(troubles))
 
     def _instances(self) -> list[_Instance]:
-        """The instances with the tag that run or will, sorted.
+        """Returns the running and pending instances that have the tag, sorted by ID.
 
         Raises:
-            _NoAnswerError: they aren't told.
+            _NoAnswerError: the instances cannot be listed.
         """
         instances: dict[str, _Instance] = {}
         tokens: set[str] = set()
@@ -161,7 +161,7 @@ def _is_place(address: str) -> bool:
 
 
 def _reason(content: bytes) -> str:
-    """The API's reason for a refusal, which may be a page of HTML."""
+    """Extracts a short error message from an API response, which may be an HTML page."""
     text = " ".join(content.decode(errors="replace").split())
     _, code, after = text.partition("<Message>")
     reason = after.partition("</Message>")[0] if code else text
@@ -170,7 +170,7 @@ def _reason(content: bytes) -> str:
 
 @dataclass(slots=True)
 class _Instance:
-    """A machine."""
+    """An EC2 instance."""
 
     id: str = ""
     address: str = ""
@@ -179,10 +179,10 @@ class _Instance:
 
 
 class _Answer:
-    """A page of an answer to DescribeInstances.
+    """A parsed page of a DescribeInstances response.
 
     Raises:
-        _NoAnswerError: it is none.
+        _NoAnswerError: the content is not such a response.
     """
 
     def __init__(self, content: bytes) -> None:

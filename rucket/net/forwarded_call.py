@@ -1,4 +1,4 @@
-"""One client request on its way to another region, over a borrowed connection.
+"""Forwards a client request to another region over a pooled connection.
 
 The request keeps its Content-Length or Transfer-Encoding, because the client may have signed it.
 """
@@ -42,11 +42,11 @@ _OF_CONNECTION: Final = frozenset(
         *("x-amz-bucket-region", "x-amz-id-2", "x-amz-request-id"),
     }
 )
-"""Headers that every answer of this region gets anyway."""
+"""Response headers that this region sets itself."""
 
 
 class ForwardedCall(ForwardedStream):
-    """Sends one request and receives its response. Any failure closes the connection.
+    """Sends a request and receives its response. Any failure closes the connection.
 
     Args:
         trace: the ``traceparent`` of the call, or empty.
@@ -119,7 +119,7 @@ class ForwardedCall(ForwardedStream):
             raise RegionUnreachableError(f"the other region did not respond: {error!r}") from error
 
     def receive(self) -> ForwardedAnswer:
-        """End the body and return the response. Raises one of `FAILURES` if there is none."""
+        """End the body and return the response. Raises an error in `FAILURES` if none arrives."""
         with self._connection() as connection:
             if self._is_chunked and self._wants_body:
                 connection.send(b"0\r\n\r\n")
@@ -171,7 +171,7 @@ class ForwardedCall(ForwardedStream):
 
 
 class _Answer(ForwardedAnswer):
-    """An answer that is being read."""
+    """A forwarded response whose body is being read."""
 
     def __init__(
         self, loan: Loan, response: http.client.HTTPResponse, *, is_reusable: bool

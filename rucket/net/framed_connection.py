@@ -1,6 +1,6 @@
-"""A stream of bytes as a `Connection`: messages one behind the other.
+"""Implements `Connection` on a byte stream with length-prefixed messages.
 
-Each message is a u32, little-endian, with the length of what follows, then that many bytes.
+Each message is a little-endian u32 length followed by that many bytes.
 """
 
 from __future__ import annotations
@@ -23,21 +23,21 @@ _UNSENT_BYTES_MAX = 256 * 1024 * 1024
 
 @enum.unique
 class FramingFault(enum.StrEnum):
-    """The ways in which bytes can fail to be a message."""
+    """The ways in which a peer can violate the framing."""
 
     OVERSIZE = "the other side announced a message that is too large"
     TRUNCATED = "the other side was gone in the middle of a message"
 
 
 class FramedConnection(asyncio.Protocol):
-    """Splits what arrives into messages, and gathers what is sent in one turn into one write.
+    """Splits incoming bytes into messages, and coalesces each loop iteration's sends into a write.
 
     Args:
-        on_connected: called before anything arrives.
+        on_connected: called when the connection is established, before any data arrives.
 
     Attributes:
-        transport: None before there is a connection.
-        fault: how the other side broke the framing, if that ended the connection.
+        transport: None until the connection is established.
+        fault: the framing violation that ended the connection, if any.
     """
 
     def __init__(self, on_connected: Callable[[FramedConnection], None] | None = None) -> None:
@@ -56,9 +56,9 @@ class FramedConnection(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """See `asyncio.BaseProtocol`."""
-        # uvloop's transports have the methods, but not the base class.
+        # uvloop's transports implement the interface without inheriting from it.
         self.transport = cast("asyncio.Transport", transport)
-        if self._is_closed:  # its handshake was given up in its last moment
+        if self._is_closed:  # the handshake was cancelled just as it completed
             self.transport.abort()
         if self._on_connected is not None:
             self._on_connected(self)
@@ -105,7 +105,9 @@ class FramedConnection(asyncio.Protocol):
         self._unsent += (_LENGTH.pack(len(message)), message)
 
     def _flush(self) -> None:
-        """Writes what was sent in this turn. A peer that reads nothing for long is cut off."""
+        """Writes the queued messages. Disconnects a peer that lets too much unsent data
+        accumulate.
+        """
         transport, unsent = self.transport, self._unsent
         if transport is not None and unsent and not transport.is_closing():
             if transport.get_write_buffer_size() > _UNSENT_BYTES_MAX:
@@ -130,7 +132,7 @@ class FramedConnection(asyncio.Protocol):
         return messages
 
     def put_back(self, messages: list[bytes]) -> None:
-        """Has `receive` return these first."""
+        """Pushes messages back, so that `receive` returns them first."""
         self._received.extendleft(reversed(messages))
         self._received_bytes += sum(map(len, messages))
 
@@ -142,7 +144,7 @@ class FramedConnection(asyncio.Protocol):
             self.transport.close()
 
     def abort(self) -> None:
-        """Ends the connection at once, whatever is unsent."""
+        """Closes the connection immediately and discards unsent data."""
         self._is_closed = True
         if self.transport is not None:
             self.transport.abort()

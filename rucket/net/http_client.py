@@ -1,9 +1,9 @@
-"""The HTTP client of all that calls out: other nodes and regions, webhooks, key services, clouds,
-other S3 servers.
+"""The HTTP client for all outgoing requests: peer nodes and regions, webhooks, the KMS, cloud APIs
+and other S3 servers.
 
-Addresses are looked up for each connection, and none at which a cloud tells a machine its secrets
-is connected to, wherever DNS leads. Redirects aren't followed. Every wait has an end, and so much
-of an answer is read as its asker says.
+The host is resolved for each new connection. The client never connects to a cloud metadata address,
+regardless of DNS, and does not follow redirects. Every wait has a timeout, and the caller limits
+the size of each response.
 """
 
 from __future__ import annotations
@@ -27,26 +27,26 @@ if TYPE_CHECKING:
     from rucket.ports.clock import Clock
 
 FAILURES: Final = (OSError, http.client.HTTPException)
-"""The errors of a request that gets no answer."""
+"""The exceptions that indicate a request without a response."""
 
 IDLE_S_MAX: Final = 5.0
-"""Others close connections that nobody has used for a while: one that is about to be isn't used."""
+"""Servers close idle connections, so a connection that has been idle this long is not reused."""
 
 _IDLE_CONNECTIONS_MAX: Final = 32
 _HEADERS_MAX: Final = 4096
 _TLS_RECORD_BYTES: Final = 16 * 1024
 _PORTS: Final = {"http": http.client.HTTP_PORT, "https": http.client.HTTPS_PORT}
 
-# An object may have more metadata than the 100 headers that the library takes.
+# An object can have more metadata headers than the library's limit of 100.
 http.client._MAXHEADERS = _HEADERS_MAX  # type: ignore[attr-defined]  # noqa: SLF001
 
 
 class HttpAnswer(NamedTuple):
-    """An answer.
+    """An HTTP response.
 
     Attributes:
-        is_whole: whether no bytes come after those that were read.
-        headers: whatever the case of their names.
+        is_whole: whether `body` is the complete body.
+        headers: the response headers, with case-insensitive names.
     """
 
     status: int
@@ -56,7 +56,7 @@ class HttpAnswer(NamedTuple):
 
 
 class Connection(http.client.HTTPConnection):
-    """A connection that is open from the start, and is never opened again."""
+    """An HTTP connection that is created already connected and never reconnects."""
 
     auto_open = 0
     idle_since_s = 0.0
@@ -81,38 +81,42 @@ class Connection(http.client.HTTPConnection):
 
     @contextmanager
     def corked(self, size_bytes: int) -> Iterator[None]:
-        """Has the bytes that are sent meanwhile leave in full packets. TLS writes each record by
-        itself, and each write would wake the receiver. Source: tcp(7), TCP_CORK.
+        """Corks the socket, so that data sent inside the context leaves in full packets.
+
+        TLS writes each record separately, and each write would wake the receiver. Source: tcp(7),
+        TCP_CORK.
         """
         if size_bytes <= _TLS_RECORD_BYTES:
             yield
             return
         connected = self.sock
         connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
-        yield  # a connection that has failed is closed
+        yield  # no finally is needed, because a failed connection is closed
         connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 0)
 
     def is_usable(self) -> bool:
-        """Whether the other side hasn't closed it: nothing is to come while nothing is asked."""
+        """Whether an idle connection is still open. Any readable event means that it is not."""
         poll = select.poll()
         poll.register(self.sock, select.POLLIN)
         return not poll.poll(0)
 
     def cut_off(self) -> None:
-        """Has whoever waits for it fail, in whatever thread; that one closes it."""
+        """Makes a blocked call in any thread fail. That thread then closes the connection."""
         connected = self.sock
         if connected is None:
-            return  # that thread has closed it
+            return  # the other thread has already closed it
         with suppress(OSError):
-            # Not that of the TLS socket, which another thread is using.
+            # Bypass SSLSocket.shutdown, because another thread is using the TLS state.
             socket.socket.shutdown(connected, socket.SHUT_RDWR)
 
 
 class Loan:
-    """A connection for one request, which one thread after the other uses, and any may end.
+    """A pooled connection that is checked out for a request. A single thread uses it at a time, and
+    any thread may end it.
 
-    A descriptor is given out again as soon as it is closed: a thread that was still waiting there
-    would go on with somebody else's connection. So who uses a connection closes it.
+    A descriptor can be reused as soon as it is closed, so a thread that is still blocked on it
+    could continue on an unrelated connection. Only the thread that is using the connection closes
+    it.
     """
 
     def __init__(self, client: HttpClient, connection: Connection) -> None:
@@ -124,10 +128,10 @@ class Loan:
 
     @contextmanager
     def use(self) -> Iterator[Connection]:
-        """The connection, for this thread.
+        """Yields the connection for use by this thread.
 
         Raises:
-            ConnectionAbortedError: the loan has ended.
+            ConnectionAbortedError: `end` has been called.
         """
         with self._lock:
             if self._is_over:
@@ -146,8 +150,10 @@ class Loan:
             self._connection.close()
 
     def end(self, *, is_free: bool = False) -> None:
-        """Gives the connection back, which is kept if its last answer was read to the end
-        (`is_free`). Who waits there in another thread fails. Harmless a second time.
+        """Releases the connection. Calling this twice is harmless.
+
+        The connection returns to the pool if `is_free`, which means that its last response was
+        fully read. A call that is blocked in another thread fails.
         """
         with self._lock:
             if self._is_over:
@@ -160,20 +166,19 @@ class Loan:
 
 
 class HttpClient:
-    """Asks one server, from any thread; connections are kept for the next question.
+    """A thread-safe HTTP client for a single server, with a connection pool.
 
     Args:
-        url: http or https; its path is that of `path`.
-        timeout_s: how long connecting may take, and each wait for the other side.
-        tls: which certificates are believed under https, and what is shown; None: those that the
-            system believes, and nothing.
-        server_name: whom the certificate has to vouch for; empty: `host`.
-        clock: says how long a connection has been idle, for all who use `take`; None: they are kept
-            however long, since `ask` makes up for one that was closed.
+        url: the http or https URL of the server.
+        timeout_s: the timeout for connecting and for each read or write.
+        tls: the TLS context for https. None uses the system's CAs and no client certificate.
+        server_name: the name that the certificate must match. Defaults to `host`.
+        clock: measures the idle time of connections, which callers of `take` need. With None,
+            connections never expire, because `ask` retries on a closed connection.
 
     Attributes:
-        host: a name or an address.
-        path: of the URL, with its query.
+        host: the host name or address.
+        path: the URL's path, including its query.
     """
 
     def __init__(
@@ -195,7 +200,7 @@ class HttpClient:
 
     @property
     def host_header(self) -> str:
-        """As the ``Host`` header has it."""
+        """The value of the ``Host`` header."""
         host = f"[{self.host}]" if ":" in self.host else self.host
         is_usual = self.port == _PORTS["http" if self._tls is None else "https"]
         return host if is_usual else f"{host}:{self.port}"
@@ -209,10 +214,10 @@ class HttpClient:
         *,
         answer_size_bytes_max: int,
     ) -> HttpAnswer:
-        """Sends a request, which may arrive twice, and reads the answer.
+        """Sends a request and reads the response. The request may be delivered twice.
 
         Raises:
-            OSError, http.client.HTTPException: there is none (`FAILURES`).
+            OSError, http.client.HTTPException: no response was received (`FAILURES`).
         """
         with begin_span("ask server", **{"server.address": self.host}):
             return self.exchange(method, target, headers, body, answer_size_bytes_max)
@@ -226,11 +231,13 @@ class HttpClient:
         answer_size_bytes_max: int,
         timeout_s: float | None = None,
     ) -> HttpAnswer:
-        """As `ask`, for one who has a span of its own. `timeout_s` is for the answer."""
+        """Like `ask`, for callers that create their own span. `timeout_s` applies to the
+        response.
+        """
         request = method, target, headers, body, answer_size_bytes_max
         connection = self._take_kept()
         if connection is not None:
-            # The other side may have closed it at that moment, which is no failure yet.
+            # The server may just have closed the pooled connection, so retry on a new connection.
             with suppress(ConnectionError, ssl.SSLError, http.client.HTTPException):
                 return self._ask_over(connection, request, timeout_s)
         return self._ask_over(self.connect(), request, timeout_s)
@@ -251,25 +258,25 @@ class HttpClient:
         return answer
 
     def borrow(self, timeout_s: float | None = None) -> Loan:
-        """A connection for one request that needs more than `ask`. As `take`."""
+        """Checks out a connection for a request that `ask` cannot express. See `take`."""
         return Loan(self, self.take(timeout_s))
 
     def take(self, timeout_s: float | None = None) -> Connection:
-        """A connection, to be closed or kept in the end.
+        """Returns a pooled or new connection. The caller must close it or pass it to `keep`.
 
         Args:
-            timeout_s: for each wait for the other side, once it is connected.
+            timeout_s: the timeout for each read or write after connecting.
 
         Raises:
-            OSError: there is none.
+            OSError: the connection failed.
         """
         connection = self._take_kept() or self.connect()
         connection.sock.settimeout(timeout_s or self._timeout_s)
         return connection
 
     def keep(self, connection: Connection, *, is_free: bool = True) -> None:
-        """Keeps a connection for the next who needs one, if its last answer was read to the end
-        (`is_free`).
+        """Returns a connection to the pool if its last response was fully read (`is_free`), and
+        closes it otherwise.
         """
         if is_free and connection.sock is not None and len(self._idle) < _IDLE_CONNECTIONS_MAX:
             connection.idle_since_s = self._now_s()
@@ -278,8 +285,8 @@ class HttpClient:
             connection.close()
 
     def close(self, idle_s_min: float = 0.0) -> None:
-        """Ends the connections that nobody has used for so long."""
-        with suppress(IndexError):  # any thread may have taken the last one
+        """Closes the pooled connections that have been idle for at least `idle_s_min`."""
+        with suppress(IndexError):  # another thread may have emptied the pool
             while self._now_s() - self._idle[0].idle_since_s >= idle_s_min:
                 self._idle.popleft().close()
 
@@ -287,7 +294,7 @@ class HttpClient:
         while self._idle:
             try:
                 connection = self._idle.pop()
-            except IndexError:  # another thread has taken the last one
+            except IndexError:  # another thread emptied the pool
                 break
             idle_s = self._now_s() - connection.idle_since_s
             if idle_s < IDLE_S_MAX and connection.is_usable():
@@ -296,10 +303,10 @@ class HttpClient:
         return None
 
     def connect(self) -> Connection:
-        """A new connection.
+        """Opens a new connection.
 
         Raises:
-            OSError: there is none.
+            OSError: the connection failed.
         """
         connection = Connection(self.host, self.port)
         connected = self._open_socket()

@@ -1,4 +1,4 @@
-"""The `HttpPeer` port: a server that is sent bodies in pieces."""
+"""Implements the `HttpPeer` port, which streams request bodies to a server."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _ANSWER_SIZE_BYTES_MAX: Final = 8 * 1024 * 1024
 
 
 class PooledPeer:
-    """One server, for any number of threads."""
+    """A thread-safe `HttpPeer` on top of a connection pool."""
 
     def __init__(self, client: HttpClient) -> None:
         self._client = client
@@ -64,7 +64,7 @@ class PooledPeer:
         return PooledCall(self, loan, request.size_bytes, span)
 
     def lost(self, error: Exception) -> PeerLostError:
-        """The error that is raised for a failure."""
+        """Wraps a connection failure in a `PeerLostError`."""
         return PeerLostError(f"{self.host}: {type(error).__name__} {error}")
 
 

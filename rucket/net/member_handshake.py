@@ -1,15 +1,16 @@
-"""The handshake of nodes: each sends a hello and waits for the other's.
+"""The handshake between nodes, in which each side sends a hello and waits for the peer's hello.
 
-All numbers are little-endian::
+All integers are little-endian::
 
     hello     "RKTM", format_version u16, feature_level u16, newest_version u16
 
-Earlier releases end with the feature level, and later ones may put more behind this. Members of
-different levels work together, so that they can be upgraded one by one; who says something new
-looks first whether the other side knows it. From 3 on, the feature level is the newest cluster
-version that may be in force as far as a member is concerned (`rucket.state.cluster_version`);
-members of level 1 know version 2. `newest_version` is the newest that a member knows, which is
-later while its upgrade isn't finished.
+Earlier releases omit `newest_version`, and later releases may append more fields. Nodes with
+different feature levels interoperate, which allows rolling upgrades. A node must check the peer's
+level before it sends anything new.
+
+From level 3 on, the feature level is the newest cluster version that the node allows
+(`rucket.state.cluster_version`). Nodes at level 1 support version 2. `newest_version` is the newest
+version that the node supports, which is higher while its upgrade is not finalized.
 """
 
 from __future__ import annotations
@@ -32,27 +33,27 @@ _NEWEST: Final = struct.Struct("<H")
 
 
 class MemberHello(NamedTuple):
-    """A hello: `newest_version` is the feature level where the node doesn't say it."""
+    """A decoded hello. `newest_version` equals the feature level if the peer omits it."""
 
     feature_level: int
     newest_version: int
 
 
 class UnknownHelloError(ConnectionLostError):
-    """The other side speaks another protocol, or another version of this one."""
+    """The peer uses a different protocol or an incompatible version of this protocol."""
 
 
 def encode_member_hello(feature_level: int = MEMBER_FEATURE_LEVEL) -> bytes:
-    """The first message in each direction."""
+    """Encodes the first message in each direction."""
     start = _HELLO.pack(_MAGIC, MEMBER_PROTOCOL_FORMAT_VERSION, feature_level)
     return start + _NEWEST.pack(NEWEST)
 
 
 def decode_member_hello(message: bytes) -> MemberHello:
-    """Reads the hello of another member.
+    """Decodes a peer's hello.
 
     Raises:
-        UnknownHelloError: it can't be talked to.
+        UnknownHelloError: the peer is incompatible.
     """
     if len(message) < _HELLO.size or not message.startswith(_MAGIC):
         raise UnknownHelloError("it doesn't speak the protocol between nodes")
@@ -68,11 +69,11 @@ def decode_member_hello(message: bytes) -> MemberHello:
 
 
 async def exchange_hellos(connection: FramedConnection, feature_level: int) -> MemberHello:
-    """Tells the other side the feature level of this one, and returns its hello.
+    """Sends this node's feature level and returns the peer's hello.
 
     Raises:
-        UnknownHelloError: it can't be talked to.
-        ConnectionLostError: it has ended the connection.
+        UnknownHelloError: the peer is incompatible.
+        ConnectionLostError: the peer closed the connection.
     """
     connection.send(encode_member_hello(feature_level))
     hello, *others = await connection.receive()

@@ -1,13 +1,13 @@
-"""How the members of a cluster know each other: by TLS certificates that nobody has to hand out.
+"""Mutual TLS authentication between cluster nodes, with no certificates to distribute.
 
-All members derive the same certificate authority from `cluster.secret`. At each start a member
-makes a new key and has that authority vouch for its name; neither key nor certificate is a file.
+All nodes derive the same certificate authority (CA) from `cluster.secret`. On every start, a node
+generates a new key and signs its own certificate with that CA. Neither is written to disk.
 
-A peer key makes another authority of the same secret. A member is vouched for by that of its first
-key and trusts those of all, so that a key is replaced one node at a time, as in Consul's keyring.
+Each peer key derives a different CA from the same secret. A node signs with the CA of its first key
+and trusts the CAs of all its keys, so keys can be rotated node by node, as in Consul's keyring.
 
-The authority's signature is shown to whoever connects, and secrets can be tried out on it. So the
-secret has to be random, not thought up. Sources: RFC 5869 (HKDF), RFC 8410 (Ed25519 in X.509).
+Anyone who connects sees the CA's signature and can test guessed secrets against it offline. The
+secret must therefore be random. Sources: RFC 5869 (HKDF), RFC 8410 (Ed25519 in X.509).
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ if TYPE_CHECKING:
     from rucket.ports.clock import Clock
 
 CLOCKS_APART_DAYS_MAX: Final = 365
-"""Whose clock is further behind takes no member's certificate for valid yet."""
+"""Certificates are backdated by this much. A node whose clock is further behind rejects them."""
 
 RUNNING_DAYS_MAX: Final = 10 * 365
-"""A member that has run for longer has to be started again; less by what clocks are apart."""
+"""The certificate lifetime. A node must restart within this time, minus any clock skew."""
 
 NO_PEER_KEY: Final = "none"
-"""In place of a peer key: the secret alone."""
+"""The peer key value that means the secret is used alone."""
 
 _KEY_SIZE_BYTES: Final = 32
 _DOMAIN: Final = ".members.rucket"
@@ -49,17 +49,17 @@ _PEM: Final = serialization.Encoding.PEM
 
 
 def derive_key(secret: str, purpose: str) -> bytes:
-    """A key of 32 bytes that all members share; another one for each purpose."""
+    """Derives a 32-byte key that all nodes share. Each purpose gets a different key."""
     return _derive(secret, f"rucket cluster key v1: {purpose}")
 
 
 def server_name(member: str) -> str:
-    """The name that a client has to expect in a node's certificate (`server_hostname`)."""
+    """Returns the name that a client must expect in a node's certificate (`server_hostname`)."""
     return member + _DOMAIN
 
 
 def peer_name(tls: ssl.SSLObject | ssl.SSLSocket) -> str:
-    """The member at the other end, once hands are shaken on a context of `MemberIdentity`."""
+    """Returns the peer's node name after a handshake with a `MemberIdentity` context."""
     certificate = tls.getpeercert()
     assert certificate, "both contexts require one"
     ((_, name),) = cast("tuple[tuple[str, str]]", certificate["subjectAltName"])
@@ -67,17 +67,19 @@ def peer_name(tls: ssl.SSLObject | ssl.SSLSocket) -> str:
 
 
 class MemberIdentity:
-    """The TLS contexts of a node: TLS 1.3, and a certificate on both sides.
+    """The TLS contexts of a node, which require TLS 1.3 and certificates on both sides.
 
     Args:
-        clock: says from when to when the certificate is valid.
-        purpose: those with another one don't know each other, though the secret be the same.
-        peer_keys: the first one proves this member's name; others may prove theirs by any.
+        clock: determines the certificate's validity period.
+        purpose: separates trust domains. Identities with different purposes reject each other even
+            if they share the secret.
+        peer_keys: this node authenticates with the first key and accepts any of the keys.
 
     Attributes:
-        name: the member's.
-        server: for who connects. Whether `peer_name` is a member's is left to the caller.
-        client: for connecting to others, with `server_name` as `server_hostname`.
+        name: the node's name.
+        server: the context for incoming connections. The caller must check that `peer_name` is a
+            node of the cluster.
+        client: the context for outgoing connections. Pass `server_name` as `server_hostname`.
     """
 
     def __init__(
@@ -98,7 +100,7 @@ class MemberIdentity:
             _PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
         ) + _member_certificate(name, key, authority_keys[0], now).public_bytes(_PEM)
         self.server = _context(ssl.PROTOCOL_TLS_SERVER, trusted, shown)
-        self.server.num_tickets = 0  # each connection proves anew who is there
+        self.server.num_tickets = 0  # no resumption, so every connection authenticates
         self.client = _context(ssl.PROTOCOL_TLS_CLIENT, trusted, shown)
 
 
@@ -108,7 +110,9 @@ def _derive(secret: str, info: str, salt: bytes | None = None) -> bytes:
 
 
 def _authority_key(secret: str, purpose: str, peer_key: str) -> Ed25519PrivateKey:
-    """Of the secret as well: a node with another secret would seal under another key."""
+    """Derives a CA key. The secret is always an input, because it also determines the sealing
+    key.
+    """
     salt = None if peer_key == NO_PEER_KEY else peer_key.encode()
     return Ed25519PrivateKey.from_private_bytes(
         _derive(secret, f"rucket {purpose} certificate authority v1", salt)
@@ -116,7 +120,7 @@ def _authority_key(secret: str, purpose: str, peer_key: str) -> Ed25519PrivateKe
 
 
 def _authority_certificate(authority_key: Ed25519PrivateKey) -> x509.Certificate:
-    """The same one in every member."""
+    """Builds the CA certificate, which is identical on every node."""
     public_key = authority_key.public_key()
     return (
         x509.CertificateBuilder()
@@ -176,7 +180,7 @@ def _context(protocol: int, trusted: bytes, shown: bytes) -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.verify_mode = ssl.CERT_REQUIRED
     context.load_verify_locations(cadata=trusted.decode())
-    # It reads files only, and a secret must not lie on a disk.
+    # The ssl module loads keys only from files, and the key must not be written to disk.
     descriptor = create_memory_file("member")
     try:
         os.write(descriptor, shown)

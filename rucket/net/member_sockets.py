@@ -1,7 +1,7 @@
-"""The `MemberTransport` port on TCP: messages between the members of a cluster, over TLS.
+"""Implements the `MemberTransport` port with TLS over TCP.
 
-Certificates prove who is there (`rucket.net.member_identity`); then both sides say hello
-(`rucket.net.member_handshake`). Messages are framed as `rucket.net.framed_connection` says.
+Certificates authenticate both nodes (`rucket.net.member_identity`), and the nodes then exchange
+hellos (`rucket.net.member_handshake`). `rucket.net.framed_connection` defines the message framing.
 """
 
 from __future__ import annotations
@@ -31,13 +31,15 @@ if TYPE_CHECKING:
     from rucket.net.refused_connections import RefusalObserver
 
 Address = tuple[str, int]
-"""Host, an address, and port."""
+"""An IP address and a port."""
 
 CONNECTIONS_PER_MEMBER_MAX: Final = 8
-"""With one more the oldest ends: most likely the member has forgotten it, after a power cut."""
+"""Beyond this limit, the oldest connection is closed. It is probably stale after a power
+failure.
+"""
 
 HANDSHAKES_MAX: Final = ACCEPTED_AT_ONCE
-"""With one more at a time the oldest ends: who is a member is faster than that."""
+"""Beyond this limit, the oldest handshake is aborted. Real nodes finish well before that."""
 
 _BACKLOG: Final = 128
 _TLS_HANDSHAKE: Final = b"\x16"
@@ -50,7 +52,7 @@ _logger = logging.getLogger(__name__)
 
 
 class _RefusedError(Exception):
-    """The client isn't let in."""
+    """An incoming connection is rejected."""
 
     def __init__(self, refusal: Refusal, why: str) -> None:
         super().__init__(why)
@@ -58,17 +60,16 @@ class _RefusedError(Exception):
 
 
 class MemberSockets(MemberTransport):
-    """The `MemberTransport` port.
+    """Connects this node to its peers.
 
     Args:
-        addresses: where each member is reached, by name. Nobody else is talked to.
-        bind: where this one listens.
-        timeout_s: how long it may take until both sides have said hello, and how long a member may
-            leave unread what it is sent.
-        feature_level: that this member announces.
+        addresses: the address of each node, by name. Connections from other nodes are rejected.
+        bind: the address on which this node listens.
+        timeout_s: the handshake timeout, and the time for which a peer may leave data unread.
+        feature_level: the feature level that this node announces.
 
     Attributes:
-        feature_levels, newest_versions: what each member said last in its hello.
+        feature_levels, newest_versions: the values from each peer's most recent hello.
     """
 
     def __init__(
@@ -116,7 +117,7 @@ class MemberSockets(MemberTransport):
         return connection
 
     async def greet(self, connection: FramedConnection, member: str) -> None:
-        """Exchanges hellos with a member, and notes what it said.
+        """Exchanges hellos with a peer and records the peer's versions.
 
         Raises:
             UnknownHelloError, ConnectionLostError: see `exchange_hellos`.
@@ -138,7 +139,7 @@ class MemberSockets(MemberTransport):
         """See `MemberTransport.listen`.
 
         Raises:
-            OSError: the address isn't this machine's, or somebody else has the port.
+            OSError: the address is not local, or the port is in use.
         """
         listening = socket.create_server(
             self._bind,
@@ -149,7 +150,7 @@ class MemberSockets(MemberTransport):
         return MemberListener(self, handler, listening)
 
     def set_options(self, connected: socket.socket) -> None:
-        """Has small messages go at once, and cuts off who reads nothing."""
+        """Disables Nagle's algorithm and sets a timeout for peers that stop reading."""
         connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         connected.setsockopt(
             socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, round(self.timeout_s * 1000)
@@ -157,11 +158,11 @@ class MemberSockets(MemberTransport):
 
 
 class MemberListener(Listener):
-    """Lets members in, from now on.
+    """Accepts and authenticates connections from peers, starting immediately.
 
     Args:
         handler: runs as a task for each connection.
-        listening: not blocking; closed by `close`.
+        listening: a non-blocking listening socket, which `close` closes.
     """
 
     def __init__(
@@ -211,7 +212,7 @@ class MemberListener(Listener):
             self._refuse(_FAULTS[connection.fault], host, connection.fault)
 
     async def _let_in(self, connection: FramedConnection, client: socket.socket, host: str) -> str:
-        """Returns the name of the member that is there; nothing if none is."""
+        """Runs the handshake and returns the peer's name, or an empty string if it is rejected."""
         task = asyncio.current_task()
         assert task is not None, "a coroutine is run by a task"
         if len(self._shaking) >= HANDSHAKES_MAX:
@@ -244,10 +245,10 @@ class MemberListener(Listener):
         return ""
 
     async def _shake_hands(self, connection: FramedConnection, client: socket.socket) -> str:
-        """Returns the name of the member that is there.
+        """Runs the TLS handshake and returns the peer's name.
 
         Raises:
-            _RefusedError: none is.
+            _RefusedError: the peer is not a node of this cluster.
         """
         begin = await first_bytes(client, 1)
         if not begin:
@@ -294,7 +295,7 @@ class MemberListener(Listener):
 
 
 def _of_transport(connection: FramedConnection, name: str) -> Any:
-    """Something about a connection that was made; it may have ended before anybody heard of it."""
+    """Returns transport information. Raises if the connection closed before it was set up."""
     if connection.transport is None:
         raise ConnectionResetError("the other side has closed it")
     return connection.transport.get_extra_info(name)

@@ -1,7 +1,8 @@
-"""Addresses at which clouds tell a machine about itself, credentials among it. Pure.
+"""The addresses of cloud metadata services, which expose credentials. Performs no I/O.
 
-Rucket is told all that it needs and never asks there. What it is told, a name in DNS for example,
-may lead there all the same; so whoever connects to what was looked up asks here first.
+Rucket gets everything from its configuration and never queries these services. A configured host
+name could still resolve to such an address, so all code checks resolved addresses here before
+connecting.
 """
 
 from __future__ import annotations
@@ -13,10 +14,10 @@ _ADDRESSES: Final = frozenset(
     map(
         ipaddress.ip_address,
         (
-            "169.254.169.254",  # AWS, Azure, Google, OpenStack and most others
+            "169.254.169.254",  # AWS, Azure, Google, OpenStack and most other clouds
             "fd00:ec2::254",
             "fd20:ce::254",
-            "169.254.170.2",  # credentials of containers on AWS
+            "169.254.170.2",  # container credentials on AWS
             "169.254.170.23",
             "fd00:ec2::23",
             "100.100.100.200",  # Alibaba
@@ -29,18 +30,18 @@ _ADDRESSES: Final = frozenset(
 
 
 def is_metadata_address(host: str) -> bool:
-    """Whether nothing may be asked there; False for what is no address."""
+    """Whether `host` is a metadata service address. False if it is not an IP address."""
     try:
         address = ipaddress.ip_address(host)
     except ValueError:
         return False
     if isinstance(address, ipaddress.IPv6Address):
-        address = address.ipv4_mapped or ipaddress.IPv6Address(int(address))  # without a scope
+        address = address.ipv4_mapped or ipaddress.IPv6Address(int(address))  # drops the scope
     return address in _ADDRESSES
 
 
 def is_place_of_member(host: str) -> bool:
-    """Whether a member can be at an address that was looked up."""
+    """Whether a resolved address is acceptable as the address of a node."""
     address = ipaddress.ip_address(host)
     return not (
         is_metadata_address(host)

@@ -1,4 +1,4 @@
-"""Why a member doesn't talk to who connects: for its log, and for who counts it."""
+"""Logs and counts the reasons for which a node rejects incoming cluster connections."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     import ssl
 
 LOG_INTERVAL_S: Final = 10.0
-"""One line in the log is enough for all that are refused for one reason within this time."""
+"""The minimum interval between log lines for the same refusal reason."""
 
 _NOT_YET_VALID, _EXPIRED, _OTHER_NAME = 9, 10, 62  # X509_V_ERR_…
 
@@ -22,10 +22,11 @@ _logger = logging.getLogger(__name__)
 
 @enum.unique
 class Refusal(enum.StrEnum):
-    """Why a connection is refused; the values are labels of a metric.
+    """The reason for refusing a connection. The values are metric labels.
 
-    Whoever finds that the certificate here doesn't fit leaves without a word. So `WRONG_SECRET` is
-    also who looks for another member, or whose clock is wrong; that side knows which.
+    A peer that rejects this node's certificate disconnects without explanation. `WRONG_SECRET`
+    therefore also covers a peer that expected a different node or has a wrong clock. Only that peer
+    knows the actual cause.
     """
 
     NO_TLS = "no_tls"
@@ -39,22 +40,22 @@ class Refusal(enum.StrEnum):
 
 
 class RefusalObserver(Protocol):
-    """Hears of refusals; in production `rucket.observe.cluster_metrics`."""
+    """Receives refusal events. `rucket.observe.cluster_metrics` implements this in production."""
 
     def refused(self, reason: str) -> None:
-        """A connection was refused for this `Refusal`."""
+        """Records a connection that was refused for the given `Refusal`."""
         ...
 
 
 class RefusedConnections:
-    """Tells of them."""
+    """Counts refused connections and logs them with rate limiting."""
 
     def __init__(self, observer: RefusalObserver) -> None:
         self._observer = observer
         self._silent_until_s: dict[Refusal, float] = {}
 
     def tell(self, refusal: Refusal, host: str, why: str) -> None:
-        """A connection from `host` was refused."""
+        """Reports that a connection from `host` was refused."""
         self._observer.refused(refusal.value)
         now_s = asyncio.get_running_loop().time()
         if now_s >= self._silent_until_s.get(refusal, now_s):
@@ -63,7 +64,7 @@ class RefusedConnections:
 
 
 def explain_certificate(error: ssl.SSLCertVerificationError) -> str:
-    """The reason why the other side's certificate doesn't fit."""
+    """Explains why the peer's certificate was rejected."""
     if error.verify_code == _OTHER_NAME:
         return "another node has this address: correct cluster.peers"
     if error.verify_code in {_NOT_YET_VALID, _EXPIRED}:

@@ -1,8 +1,8 @@
-"""The way to another region, over HTTP with TLS: the `OtherRegion` port
-(`rucket.wire.internode.region_server` answers).
+"""Implements the `OtherRegion` port over HTTPS. `rucket.wire.internode.region_server` is the
+server.
 
-A region may have several nodes. One is asked until it doesn't answer, then the next. How fast bytes
-go there is limited over all calls.
+A region may have several nodes. The client uses the same node until it stops responding and then
+fails over to the next. A single bandwidth limit applies to all calls.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 
 CONNECT_S: Final = 5.0
 ANSWER_S: Final = 60.0
-"""Changes have to be made durable before the answer; a large piece takes longer to get there."""
+"""The response timeout, which allows for syncing changes and transferring a large piece."""
 
 _SAFE_METHODS: Final = frozenset({"GET", "HEAD"})
 
@@ -53,11 +53,11 @@ T = TypeVar("T")
 
 
 class RegionClient(OtherRegion):
-    """The calls, from any thread.
+    """A thread-safe client for a peer region.
 
     Args:
-        nodes: of that region, who are shown a certificate of this one.
-        wait_s: how long to wait before so many bytes are sent there.
+        nodes: clients for the region's nodes, which present this region's certificate.
+        wait_s: returns the throttling delay before a given number of bytes may be sent.
     """
 
     def __init__(
@@ -142,7 +142,7 @@ class RegionClient(OtherRegion):
             raise RegionUnreachableError(f"region {self._name} isn't asked any more")
 
     def _first_answer(self, ask: Callable[[HttpClient], T]) -> T:
-        """The answer of the first node that gives one."""
+        """Tries the nodes in turn and returns the first response."""
         reasons = []
         for place in (*range(self._first, len(self._nodes)), *range(self._first)):
             if self._ended.is_set():
@@ -202,7 +202,9 @@ class RegionClient(OtherRegion):
         raise RegionRefusesError(f"region {self._name} refuses: {reason}")
 
     def _refuse_foreign(self, node: HttpClient, error: Exception) -> None:
-        """Raises for an answer that no waiting mends: the other one isn't who it should be."""
+        """Raises if the error shows that the peer failed authentication, which a retry cannot
+        fix.
+        """
         if isinstance(error, ssl.SSLCertVerificationError) or (
             isinstance(error, ssl.SSLError) and "ALERT" in str(error).upper()
         ):

@@ -1,10 +1,9 @@
-"""The gateway's side of the commit protocol: the `Commits` port over a connection to the node.
+"""The gateway's side of the commit protocol, which implements the `Commits` port.
 
-While the node restarts, commits wait; they are sent again over the next connection. A command
-carries its commit id, so that one the node had taken before it went away isn't taken twice; and one
-that is sent again says since when, so that the node can tell whether it still knows
-(`rucket.net.commit_protocol`). A node whose disk refuses writes won't be back soon: then nobody
-waits for it.
+While the node restarts, commits wait and are resent on the next connection. The commit ID prevents
+a command from being applied twice. A resent command also carries the position of its first attempt,
+so that the node can check that it still has the outcome (`rucket.net.commit_protocol`). If the
+node's disk rejects writes, the node will not return soon, so commits fail immediately.
 """
 
 from __future__ import annotations
@@ -56,14 +55,13 @@ _LOOKS_PER_TIMEOUT = 10
 
 
 class _Question(msgspec.Struct, eq=False):
-    """A request that waits for its answer.
+    """A request that is awaiting its response.
 
     Attributes:
-        message: what is sent the first time.
-        first_sent_at: the node's position, as far as it was known when this was sent first; None
-            before that.
-        look_count: how often it was found waiting.
-        is_repeated: whether it is a commit that an earlier connection may have delivered.
+        message: the message for the first attempt.
+        first_sent_at: the node's last known position at the first attempt. None until it is sent.
+        look_count: the number of timeout scans that have seen this request.
+        is_repeated: whether this is a commit that an earlier connection may have delivered.
     """
 
     message: bytes
@@ -73,7 +71,7 @@ class _Question(msgspec.Struct, eq=False):
     is_repeated: bool = False
 
     def message_again(self, position: int) -> bytes:
-        """The message for a new connection, now that this position is known."""
+        """Returns the message to send on a new connection, given the node's current position."""
         if self.first_sent_at is None:
             self.first_sent_at = position
             return self.message
@@ -89,11 +87,10 @@ class RemoteCommits(Commits, Cluster):
     """Commits through the node process that listens at `endpoint`.
 
     Args:
-        timeout_s: how long a commit may take, restarts of the node included; a tenth more at the
-            most.
-        check_disk: raises DeviceError where a node couldn't write; asked while there is none.
-            Blocks.
-        has_lease: whether the index shows now all that is acknowledged, without a question.
+        timeout_s: the commit timeout, including node restarts. It may fire up to 10% late.
+        check_disk: raises DeviceError if the node's disk is not writable. It blocks, and is called
+            while the node is down.
+        has_lease: returns whether a read lease guarantees that the index is up to date.
     """
 
     def __init__(
@@ -119,14 +116,14 @@ class RemoteCommits(Commits, Cluster):
         self._background: list[Task[None]] = []
 
     def start(self) -> None:
-        """Connects, and keeps connecting, in the background."""
+        """Starts connecting, and reconnecting as needed, in the background."""
         self._background = [
             self._tasks.spawn_essential(self._run(), "commit-connection"),
             self._tasks.spawn_essential(self._give_up_late(), "commit-timeout"),
         ]
 
     def close(self) -> None:
-        """Ends the connection; commits in flight stay unanswered."""
+        """Closes the connection. Commits in flight get no response."""
         for task in self._background:
             task.cancel()
         if self._connection is not None:
@@ -156,7 +153,7 @@ class RemoteCommits(Commits, Cluster):
             return
         try:
             await self._ask(RequestKind.BARRIER, b"")
-        except StorageFullError as error:  # writes are refused there, reads as well here
+        except StorageFullError as error:  # a full disk also blocks reads on this node
             raise DeviceUnavailableError(str(error)) from error
 
     @override
@@ -173,7 +170,7 @@ class RemoteCommits(Commits, Cluster):
         if self._connection is None:
             self._waiting[request_id] = _Question(message, promise, None)
         else:
-            # If it is lost, `_run` notices, and sends this again.
+            # If the connection is lost, `_run` resends the message.
             self._waiting[request_id] = _Question(message, promise, self._position)
             self._connection.send(message)
         try:
@@ -183,8 +180,8 @@ class RemoteCommits(Commits, Cluster):
             raise
 
     async def _give_up_late(self) -> NoReturn:
-        """Tells those who have waited for too long. One look at all of them now and then costs next
-        to nothing; a time-out for each doesn't.
+        """Fails the requests that have timed out. A periodic scan is much cheaper than a timer for
+        each request.
         """
         while True:
             await self._tasks.sleep(self._timeout_s / _LOOKS_PER_TIMEOUT)
@@ -210,7 +207,7 @@ class RemoteCommits(Commits, Cluster):
             await self._tasks.sleep(_RECONNECT_DELAY_S)
 
     async def _look_at_disk(self) -> None:
-        """Has everybody wait for a node that restarts, and nobody for one that can't."""
+        """Fails all requests if the node's disk is unwritable. Otherwise, lets them wait."""
         try:
             await self._tasks.run_blocking(self._check_disk)
         except DeviceError as error:
@@ -258,7 +255,7 @@ class RemoteCommits(Commits, Cluster):
                     CommitUnknownError(f"the answer of the node process can't be read: {error}")
                 )
         elif question.is_repeated:
-            # The refusal covers only this attempt. The first one may still be in a Raft log.
+            # The refusal covers only this attempt. The first attempt may still be in a Raft log.
             reason = f"a retried commit was refused, but may still succeed: {str(payload, 'utf-8')}"
             promise.set_exception(CommitUnknownError(reason))
         elif kind == AnswerKind.STORAGE_FULL:

@@ -1,17 +1,16 @@
-"""The copies of another member, over HTTP with TLS: the `Member` port
-(`rucket.wire.internode.replica_server` answers).
+"""Implements the `Member` port over HTTPS. `rucket.wire.internode.replica_server` is the server.
 
 ::
 
-    questions, reads    over a kept connection, in the caller's thread, within `ANSWER_S`
-    uploads, deletions  by up to `THREAD_COUNT` threads; how much may wait for them is bounded
-    watch               every `LOOK_S`: does somebody answer, where none has for `PATIENCE_S`?
-                           └── no ──> away: all that is under way is cut off, and nothing is begun
-                                      until it answers again
-    heartbeat           every second: how well is it? (`rucket.model.health`)
+    queries, reads      run in the caller's thread on a pooled connection, within `ANSWER_S`
+    uploads, deletions  run on up to `THREAD_COUNT` threads, with a bounded queue
+    watchdog            every `LOOK_S`, probes the peer if a request has waited for `PATIENCE_S`
+                          └── no response ──> the peer is down: requests in progress are aborted,
+                                              and new requests fail until it responds again
+    heartbeat           every second, feeds the failure detector (`rucket.model.health`)
 
-So a member that is dead, or hangs, costs whoever needs it one short wait, and those after that
-nothing. One that takes long for a single thing, and answers the watch, isn't away.
+A dead or hung peer therefore costs the first callers a short wait and later callers nothing. A peer
+that is slow on a single request but responds to the probe is not marked as down.
 """
 
 from __future__ import annotations
@@ -64,12 +63,13 @@ if TYPE_CHECKING:
 
 THREAD_COUNT: Final = 8
 CONNECT_S: Final = 2.0
-"""A machine that has too much to do shakes hands in that time all the same."""
+"""Long enough for an overloaded machine to complete a handshake."""
 
 ANSWER_S: Final = 2.0
 DURABLE_S: Final = 30.0
-"""A device may take so long to sync a blob, and longer for a large one. One that hangs is found out
-by the watch."""
+"""The time allowed for syncing a blob, which is extended for large blobs. The watchdog detects
+hangs.
+"""
 
 SYNCED_BYTES_PER_S_MIN: Final = 10_000_000
 
@@ -80,17 +80,17 @@ WAITING_BYTES_MAX: Final = 32 * 1024 * 1024
 DOOMED_MAX: Final = 100_000
 
 _FAILURES: Final = (*FAILURES, ValueError)
-"""The last one: of a connection that was cut off in another thread."""
+"""ValueError is raised when another thread has shut down the connection."""
 
 _logger = logging.getLogger(__name__)
 
 
 class CopiesClient(Member):
-    """Another member, for a process.
+    """A process's client for the replicas on a peer node.
 
     Args:
-        client: connects to its service for copies, and shows our certificate.
-        clock: says how long an answer takes.
+        client: connects to the peer's replica server with this node's certificate.
+        clock: measures response times.
     """
 
     def __init__(self, name: str, client: HttpClient, clock: Clock) -> None:
@@ -104,7 +104,8 @@ class CopiesClient(Member):
         self._doomed: deque[BlobId] = deque()
         self._is_deleting = False
         self._threads = ThreadPoolExecutor(THREAD_COUNT, f"copies-{name}")
-        # Of their own: who sends may wait for a slow device, and who reads is waited for.
+        # Reads have their own pool, because they are latency-sensitive and uploads can wait on slow
+        # devices.
         self._readers = ThreadPoolExecutor(THREAD_COUNT, f"fragments-{name}")
         self._heartbeats = Heartbeats(clock.monotonic_s())
         self._beaten_s = clock.monotonic_s()
@@ -113,14 +114,14 @@ class CopiesClient(Member):
         self._watching.start()
 
     def close(self) -> None:
-        """Waits for what is on its way, which takes a bounded time, and ends all connections."""
+        """Waits a bounded time for requests in progress, then closes all connections."""
         self._threads.shutdown()
         self._readers.shutdown()
         self._is_closed.set()
         self._watching.join()
         self._client.close()
 
-    # --- is somebody there?
+    # --- failure detection
 
     @property
     @override
@@ -134,11 +135,11 @@ class CopiesClient(Member):
 
     @property
     def health(self) -> Health:
-        """How well the member is."""
+        """The peer's current health."""
         return self._heartbeats.health(self._clock.monotonic_s())
 
     def _beat(self) -> None:
-        """Asks the member for a sign of life."""
+        """Sends a heartbeat request."""
         began_s = self._clock.monotonic_s()
         with suppress(DeviceError):
             self._ask("GET", "")
@@ -159,7 +160,7 @@ class CopiesClient(Member):
                     self._readers.submit(self._beat)
 
     def _look(self) -> None:
-        """Asks whether somebody is there, over a connection of its own."""
+        """Probes the peer on a new connection."""
         try:
             with closing(self._client.connect()) as connection:
                 connection.ask("GET", PATH, {}, b"", READ_SIZE_BYTES_MAX)
@@ -173,7 +174,7 @@ class CopiesClient(Member):
             _logger.warning("node %s answers again", self.name)
 
     def is_gone(self, error: Exception) -> None:
-        """The member doesn't answer: nothing is asked of it until it does."""
+        """Marks the peer as down. Requests fail immediately until it responds again."""
         with self.changed:
             was_away, self._is_away = self._is_away, True
             busy = list(self._busy)
@@ -196,10 +197,10 @@ class CopiesClient(Member):
     # --- connections
 
     def connect(self, timeout_s: float) -> Connection:
-        """A connection that was kept, or a new one.
+        """Returns a pooled or new connection.
 
         Raises:
-            DeviceUnavailableError: the member is away.
+            DeviceUnavailableError: the peer is down.
         """
         if not self._is_away:
             try:
@@ -212,15 +213,15 @@ class CopiesClient(Member):
         """See `HttpClient.keep`."""
         self._client.keep(connection, is_free=is_free)
         if self._is_away or self._is_closed.is_set():
-            self._client.close()  # all others were closed before
+            self._client.close()  # the rest of the pool is already closed
 
     def begin(self, connection: Connection) -> None:
-        """A request waits for the node from now on; the watch has an eye on it."""
+        """Registers a request in progress with the watchdog."""
         with self.changed:
             self._busy[connection] = self._clock.monotonic_s()
 
     def end(self, connection: Connection) -> None:
-        """The request waits no more."""
+        """Unregisters a request from the watchdog."""
         with self.changed:
             self._busy.pop(connection, None)
 
@@ -232,10 +233,10 @@ class CopiesClient(Member):
         headers: dict[str, str] | None = None,
         timeout_s: float = ANSWER_S,
     ) -> HttpAnswer:
-        """The node's answer to a request.
+        """Sends a request and returns the peer's response.
 
         Raises:
-            DeviceUnavailableError: there is none.
+            DeviceUnavailableError: the peer did not respond.
         """
         connection = self.connect(timeout_s)
         self.begin(connection)
@@ -257,7 +258,7 @@ class CopiesClient(Member):
         reason = answer.body[:200].decode(errors="replace")
         return DeviceError(f"node {self.name} answers {answer.status}: {reason}")
 
-    # --- questions
+    # --- queries
 
     @override
     def read(self, blob_id: BlobId, offset: int, size_bytes: int) -> bytes:
@@ -395,10 +396,12 @@ class CopiesClient(Member):
             raise DeviceError(f"node {self.name} says something unknown of its jobs") from error
         raise self._refusal(answer)
 
-    # --- what is done in threads
+    # --- background operations
 
     def submit(self, work: Callable[[], None]) -> bool:
-        """Has a thread do `work`, which raises nothing; False if this client is being closed."""
+        """Runs `work`, which must not raise, on a thread. Returns False if the client is
+        closing.
+        """
         try:
             self._threads.submit(work)
         except RuntimeError:
@@ -407,7 +410,7 @@ class CopiesClient(Member):
 
     @override
     def delete_soon(self, blob_ids: Sequence[BlobId]) -> None:
-        """Blobs on a node that isn't reached now are removed there as orphans."""
+        """Queues deletions. If the peer is unreachable, it later removes the blobs as orphans."""
         with self.changed:
             if self._is_away or len(self._doomed) > DOOMED_MAX:
                 return
@@ -465,8 +468,10 @@ class CopiesClient(Member):
         return _Upload(self, blob_id, size_bytes, _ending(span, ended), span.headers)
 
     def wait_for_room(self, is_enough: Callable[[], bool]) -> bool:
-        """Returns once not too much waits to be sent, or `is_enough`; whether the member is there.
-        Each thing that waits is sent or given up in a bounded time.
+        """Waits until the send queue has space or `is_enough` is true. Returns whether the peer is
+        up.
+
+        The wait is bounded, because every queued item is sent or abandoned within a timeout.
         """
         with self.changed:
             while not self._is_away and not is_enough() and self.waiting_bytes >= WAITING_BYTES_MAX:
@@ -474,7 +479,7 @@ class CopiesClient(Member):
             return not self._is_away
 
     def count(self, size_bytes: int) -> None:
-        """So many bytes more wait to be sent."""
+        """Adjusts the number of bytes that are queued for sending."""
         with self.changed:
             self.waiting_bytes += size_bytes
             if size_bytes < 0:
@@ -482,7 +487,7 @@ class CopiesClient(Member):
 
 
 def _ending(span: Span, ended: Callable[[bool], None]) -> Callable[[bool], None]:
-    """`ended`, with which the span is over."""
+    """Wraps `ended` so that it also ends the span."""
     if span is NO_SPAN:
         return ended
 
@@ -508,8 +513,10 @@ class _PendingRead(PendingRead):
 
 
 class _Upload(CopyUpload):
-    """A blob on its way. Its connection is its own until it ends; a thread has it only while there
-    is something to send, so that clients who are slow take none.
+    """A blob upload in progress.
+
+    The upload owns its connection until it ends. It occupies a thread only while it has data to
+    send, so slow S3 clients do not tie up threads.
     """
 
     def __init__(
@@ -568,7 +575,7 @@ class _Upload(CopyUpload):
             self._end(has_it=False)
 
     def _end(self, *, has_it: bool) -> None:
-        """Once, in whatever thread; the others see it."""
+        """Ends the upload exactly once. May be called from any thread."""
         client = self._client
         with client.changed:
             if self._is_over:
@@ -584,7 +591,7 @@ class _Upload(CopyUpload):
         self._ended(has_it)
 
     def _send(self) -> None:
-        """Sends what there is."""
+        """Sends the queued pieces."""
         try:
             while self._send_next():
                 pass
@@ -596,7 +603,9 @@ class _Upload(CopyUpload):
                 self._connection.close()
 
     def _send_next(self) -> bool:
-        """Sends a piece, or the end; False if there is neither."""
+        """Sends the next piece or the end of the blob. Returns False if there is nothing to
+        send.
+        """
         client = self._client
         with client.changed:
             piece = self._pieces.popleft() if self._pieces else b""
@@ -607,7 +616,7 @@ class _Upload(CopyUpload):
         if connection is None:
             connection = self._connection = client.connect(DURABLE_S)
             self._send_head(connection)
-        elif client.is_away:  # it may have been so while there was nothing to send
+        elif client.is_away:  # the peer may have gone down while the upload was idle
             raise DeviceError("it doesn't answer")
         client.begin(connection)
         try:

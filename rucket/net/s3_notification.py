@@ -1,7 +1,7 @@
-"""The JSON in which S3 tells of events. Pure.
+"""Encodes events as S3 event notification JSON. Performs no I/O.
 
-Source: S3 User Guide, "Event message structure", version 2.1. What isn't recorded in the log (who
-asked, from where) is there, but empty.
+Fields that the log does not record, such as the requester and the source address, are present but
+empty. Source: S3 User Guide, "Event message structure", version 2.1.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _MS_PER_S = 1000
 
 
 def notification(events: Sequence[Event], region: str, node_id: str) -> bytes:
-    """The message that tells of `events`, in order."""
+    """Encodes `events`, in order, as a notification message."""
     records = [
         _record(each, region, node_id)
         for event in events
@@ -34,7 +34,7 @@ def notification(events: Sequence[Event], region: str, node_id: str) -> bytes:
 
 
 def _removal(renaming: Event) -> Event:
-    """S3 knows no renaming: the old key is told as deleted."""
+    """Returns a deletion event for the old key, because S3 has no rename event."""
     return Event(
         EventKind.OBJECT_DELETED,
         renaming.sequence_number,
@@ -80,7 +80,7 @@ def _object(event: Event) -> dict[str, Any]:
         described["eTag"] = event.etag
     if event.version_id:
         described["versionId"] = event.version_id
-    # Of two events of a key, the one with the greater sequencer happened later.
+    # For events on the same key, a greater sequencer means a later event.
     described["sequencer"] = f"{event.hlc:016X}"
     return described
 

@@ -1,4 +1,4 @@
-"""An OpenTelemetry collector, which takes spans by OTLP over HTTP."""
+"""A client that exports spans to an OpenTelemetry collector with OTLP over HTTP."""
 
 from __future__ import annotations
 
@@ -26,16 +26,16 @@ _PASSING: Final = frozenset(
         HTTPStatus.GATEWAY_TIMEOUT,
     }
 )
-"""Answers after which the same spans may be sent again."""
+"""The status codes after which the same spans may be sent again."""
 
 
 @dataclass(frozen=True, slots=True)
 class CollectorAnswer:
-    """A collector's answer to spans.
+    """A collector's response to an export request.
 
     Attributes:
-        refused_count: how many it doesn't take, for good.
-        reason: why; empty if it says nothing of it.
+        refused_count: the number of spans that the collector rejected permanently.
+        reason: the reason for the rejection, if known.
     """
 
     refused_count: int
@@ -44,12 +44,12 @@ class CollectorAnswer:
 
 @dataclass(frozen=True, slots=True)
 class CollectorTarget:
-    """Where spans go.
+    """The destination of exported spans.
 
     Attributes:
-        url: http or https, with its path.
-        headers: sent with them; they may hold credentials.
-        resource: attributes of this process.
+        url: the http or https URL, including the path.
+        headers: extra request headers, which may contain credentials.
+        resource: the attributes of this process.
     """
 
     url: str
@@ -58,7 +58,7 @@ class CollectorTarget:
 
 
 class TraceCollector:
-    """Sends spans, over a connection that is kept."""
+    """Sends spans over a persistent connection."""
 
     def __init__(self, target: CollectorTarget) -> None:
         self._client = HttpClient(target.url, _TIMEOUT_S)
@@ -71,10 +71,11 @@ class TraceCollector:
         self.host = self._client.host
 
     def take(self, spans: Sequence[FinishedSpan]) -> CollectorAnswer:
-        """Has the collector take spans. Blocks.
+        """Exports spans to the collector. Blocks.
 
         Raises:
-            DeliveryFailedError: it can't now, or there is no answer; it may have taken them.
+            DeliveryFailedError: the collector is temporarily unavailable or did not respond. It may
+                have accepted the spans.
         """
         client = self._client
         body = encode_spans(self._resource, spans)
@@ -95,5 +96,5 @@ class TraceCollector:
         return CollectorAnswer(min(refused_count(answer), len(spans)))
 
     def close(self) -> None:
-        """Ends the connection."""
+        """Closes the connection."""
         self._client.close()

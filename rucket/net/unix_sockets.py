@@ -1,8 +1,7 @@
-"""The `Transport` port on Unix sockets: messages between the processes of a node.
+"""Implements the `Transport` port with Unix sockets, for the processes of a node.
 
-An endpoint is the path of a socket. Messages are framed as `rucket.net.framed_connection` says.
-
-Only processes of the same user (or root) are listened to, whatever the mode of the socket file.
+An endpoint is the path of a socket. `rucket.net.framed_connection` defines the message framing.
+Only processes of the same user or root are accepted, regardless of the socket file's mode.
 """
 
 from __future__ import annotations
@@ -26,11 +25,11 @@ if TYPE_CHECKING:
 _PEER_CREDENTIALS = struct.Struct("3i")
 _BACKLOG = 64
 _NO_CLEANUP: dict[str, Any] = {"cleanup_socket": False} if sys.version_info >= (3, 13) else {}
-"""Else the event loop looks the socket up by its name, whose descriptor is closed by then."""
+"""Disables socket cleanup, which would use a path through a descriptor that is already closed."""
 
 
 class UnixSockets(Transport):
-    """The `Transport` port."""
+    """Connects the processes of a node through Unix sockets."""
 
     def __init__(self) -> None:
         self._handlers: set[asyncio.Task[None]] = set()
@@ -49,7 +48,7 @@ class UnixSockets(Transport):
     async def listen(
         self, endpoint: str, handler: Callable[[Connection], Awaitable[None]]
     ) -> asyncio.Server:
-        """A socket file that a dead process has left is replaced."""
+        """Listens on `endpoint`, replacing any stale socket file."""
         loop = asyncio.get_running_loop()
 
         def connected(connection: FramedConnection) -> None:
@@ -96,8 +95,8 @@ def _is_same_user(connection: FramedConnection) -> bool:
 
 
 class _ShortPath:
-    """The path of a socket by way of its directory's descriptor: a socket address has room for
-    only 108 bytes, and data directories may be deep.
+    """A short path to a socket through its directory's descriptor. A socket address is limited to
+    108 bytes, and data directory paths can be longer.
     """
 
     def __init__(self, path: str) -> None:

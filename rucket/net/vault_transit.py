@@ -1,14 +1,14 @@
-"""The transit engine of HashiCorp Vault, or of OpenBao, as a key service.
+"""A KMS client for the transit engine of HashiCorp Vault or OpenBao.
 
 ::
 
     new key    POST /v1/transit/datakey/plaintext/NAME   {context}
     open key   POST /v1/transit/decrypt/NAME             {context, ciphertext}
 
-What is sealed is Vault's ``vault:v1:…``, which names the version of the key that it is under: keys
-can be rotated there at any time. Only keys with derivation look at the context, so what Vault hands
-out is no key yet: the HMAC-SHA256 of name and context under it is one. Source: Vault's HTTP API,
-"Transit secrets engine".
+The stored ciphertext is Vault's ``vault:v1:…`` string. It includes the key version, so keys can be
+rotated in Vault at any time. Vault uses the context only for keys with derivation. Rucket therefore
+binds the context itself: the actual key is the HMAC-SHA256 of the key name and the context under
+Vault's data key. Source: Vault's HTTP API, "Transit secrets engine".
 """
 
 from __future__ import annotations
@@ -50,15 +50,15 @@ _logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class VaultTarget:
-    """Where Vault is, and what is used of it.
+    """The connection settings for Vault.
 
     Attributes:
-        url: http or https; what stands behind the host comes before ``/v1``.
-        mount: where the transit engine is.
-        keys: those that clients may name; the first is the default.
-        read_token: asked before every request, so that one can be renewed.
-        timeout_s: how long connecting may take, and each wait for an answer.
-        tls: None for http.
+        url: the http or https URL. Any path is placed before ``/v1``.
+        mount: the mount path of the transit engine.
+        keys: the keys that clients may use. The first key is the default.
+        read_token: called before every request, so that the token can be renewed.
+        timeout_s: the timeout for connecting and for each response.
+        tls: the TLS context, or None for plain HTTP.
     """
 
     url: str
@@ -70,8 +70,10 @@ class VaultTarget:
 
 
 class VaultTransit(KeyService):
-    """Has Vault make and open keys, in the threads that read and write blobs, too. So once Vault
-    hasn't answered, one at a time tries whether it does again; for the others it is away.
+    """Generates and decrypts data keys with Vault.
+
+    Calls share threads with blob I/O. After Vault fails to respond, only a single call at a time
+    probes it, and concurrent calls fail immediately.
     """
 
     def __init__(self, target: VaultTarget) -> None:
@@ -112,13 +114,13 @@ class VaultTransit(KeyService):
             raise self._unavailable("it answers without a key") from error
 
     def _ask(self, path: str, key_id: str, context: bytes, **fields: str) -> dict[str, Any]:
-        """The ``data`` of the answer.
+        """Sends a request and returns the ``data`` field of the response.
 
         Raises:
-            KMSNotFoundException: there is no such key.
-            AccessDenied: the token isn't allowed to use it.
-            CorruptionError: Vault can't open what it was given.
-            KeyServiceUnavailableError: it doesn't answer, or can't.
+            KMSNotFoundException: the key does not exist.
+            AccessDenied: the token is not allowed to use the key.
+            CorruptionError: Vault cannot decrypt the ciphertext.
+            KeyServiceUnavailableError: Vault is unreachable or failing.
         """
         if not self._is_silent:
             return self._ask_now(path, key_id, context, fields)
@@ -132,7 +134,7 @@ class VaultTransit(KeyService):
     def _ask_now(
         self, path: str, key_id: str, context: bytes, fields: dict[str, str]
     ) -> dict[str, Any]:
-        # A key with derivation takes no empty context.
+        # A key with derivation rejects an empty context.
         body = {"context": base64.b64encode(b"rucket:" + context).decode(), **fields}
         try:
             headers = {
@@ -183,14 +185,14 @@ class VaultTransit(KeyService):
         return KeyServiceUnavailableError(f"the key service at {self._host}: {trouble}")
 
     def _note(self, trouble: str) -> None:
-        """Tells the operator, once for each kind of trouble."""
+        """Logs a problem unless it is the same as the previous problem."""
         if trouble != self._trouble:
             self._trouble = trouble
             _logger.error("the key service at %s can't be used: %s", self._host, trouble)
 
 
 def _object(content: bytes) -> dict[str, Any]:
-    """The JSON of an answer; empty for what is none."""
+    """Decodes a JSON object from a response. Returns an empty dict for any other content."""
     try:
         answer = json.loads(content)
     except ValueError:

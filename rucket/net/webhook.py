@@ -1,8 +1,8 @@
-"""Events by HTTP: an `EventSink` that posts S3's notification JSON to a URL.
+"""An `EventSink` that posts S3 event notification JSON to a URL.
 
-A message counts as taken when it is answered with a status of 2xx; redirects aren't followed. With
-a secret, the header ``x-rucket-signature`` is ``sha256=`` and the HMAC-SHA256 of the body under it,
-in hexadecimal.
+A message is delivered when the webhook responds with a 2xx status. Redirects are not followed. If a
+secret is configured, the ``x-rucket-signature`` header contains ``sha256=`` followed by the
+hexadecimal HMAC-SHA256 of the body.
 """
 
 from __future__ import annotations
@@ -27,15 +27,15 @@ _ANSWER_SIZE_BYTES_MAX = 64 * 1024
 
 @dataclass(frozen=True, slots=True)
 class WebhookTarget:
-    """Where events are posted, and as whose.
+    """The destination of events and the identity of their sender.
 
     Attributes:
-        url: http or https.
-        secret: empty for no signature.
-        timeout_s: how long connecting may take, and each wait for an answer.
+        url: the http or https URL of the webhook.
+        secret: the signing key. If empty, messages are not signed.
+        timeout_s: the timeout for connecting and for each response.
     """
 
-    url: str = field(repr=False)  # it may hold a token
+    url: str = field(repr=False)  # may contain a token
     secret: str = field(repr=False)
     timeout_s: float
     region: str
@@ -43,7 +43,7 @@ class WebhookTarget:
 
 
 class Webhook:
-    """Posts events, over one connection that is kept."""
+    """Posts events over a persistent connection."""
 
     def __init__(self, target: WebhookTarget) -> None:
         self._target = target
@@ -69,5 +69,5 @@ class Webhook:
             raise DeliveryFailedError(f"{client.host} answered with status {status}")
 
     def close(self) -> None:
-        """Ends the connection."""
+        """Closes the connection."""
         self._client.close()

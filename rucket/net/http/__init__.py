@@ -1,4 +1,4 @@
-"""An HTTP/1.1 server for one application, made for large bodies and for many small answers.
+"""An HTTP/1.1 server for a single application, optimized for large bodies and small responses.
 
 ::
 
@@ -9,6 +9,9 @@
     server: listens, counts connections, looks every `LOOK_INTERVAL_S` for those whose time is up
     handshake_listener: for what comes before HTTP: a proxy's header (proxied_client), TLS
 
-Everything happens on the event loop's thread, so a request costs no switch between threads; bodies
-are read by the kernel straight into the buffers that the application gets.
+    server: listens, limits connections, and checks timeouts every `LOOK_INTERVAL_S`
+    handshake_listener: handles the PROXY header (proxied_client) and TLS, which precede HTTP
+
+Everything runs on the event loop thread, so a request needs no thread switch. The kernel reads
+request bodies directly into the buffers that the application receives.
 """

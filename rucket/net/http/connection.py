@@ -1,14 +1,14 @@
-"""One connection: requests come in one after the other, and so do their answers.
+"""An HTTP/1.1 connection, which handles requests and responses sequentially.
 
 ::
 
-    WAITING ── head is whole ──> ANSWERING ── answer sent, body read ──> WAITING
-       │ refused, not understood     │ last answer, or body left unread
-       └──────────> ENDING <─────────┘
+    WAITING ── headers complete ──> RESPONDING ── response sent, body read ──> WAITING
+       │ rejected or malformed          │ last response, or body left unread
+       └──────────> ENDING <────────────┘
 
-ENDING: what still comes in is thrown away for a while, so that the client gets to read its answer.
-Bytes are read while somebody wants them: the next head, or the next piece of a body. Requests sent
-ahead wait in `_pending`, which is bounded. Source: RFC 9112 §9.
+In ENDING, incoming data is discarded for a while, so that the client can still read its response.
+The socket is read only while the next headers or the next piece of a body are needed. Pipelined
+requests wait in `_pending`, which is bounded. Source: RFC 9112 §9.
 """
 
 from __future__ import annotations
@@ -39,13 +39,13 @@ if TYPE_CHECKING:
     from rucket.ports.asgi import Application, HeaderPairs, Message, Scope
 
 LINGER_S: Final = 2.0
-"""How long a connection that ends is still read from."""
+"""How long a closing connection keeps reading and discarding data."""
 
 PARTIAL_PIECE_S: Final = 0.2
-"""A piece of a body isn't waited for longer than this, roughly, once a part of it is there."""
+"""The approximate time after which a partially filled body piece is passed to the application."""
 
 TLS_HANDSHAKE: Final = 0x16
-"""The first byte of a client that speaks TLS (RFC 8446 §5.1). No request begins with it."""
+"""The first byte that a TLS client sends (RFC 8446 §5.1). No HTTP request starts with it."""
 
 _TLS_TO_HTTP = "This port speaks plain HTTP, and the client TLS: use http://, or configure TLS."
 _READ_BYTES = 64 * 1024
@@ -59,7 +59,7 @@ _logger = logging.getLogger(__name__)
 
 
 class ConnectionOwner(Protocol):
-    """The server of connections: it has their common parts, and hears of their begin and end."""
+    """The server that owns connections. It holds their shared state and tracks their lifetime."""
 
     application: Application
     render_refusal: Callable[[RefusedHeadError], tuple[HeaderPairs, bytes]]
@@ -68,30 +68,33 @@ class ConnectionOwner(Protocol):
     date: DateHeader
 
     def opened(self, connection: Connection) -> bool:
-        """A connection was accepted, or has shaken hands after that; whether it may stay."""
+        """Registers a connection after accept or after its handshake. Returns whether to keep
+        it.
+        """
         ...
 
     def closed(self, connection: Connection) -> None:
-        """A connection has ended."""
+        """Unregisters a closed connection."""
         ...
 
     def is_one_too_many(self, connection: Connection) -> bool:
-        """Whether the limit on connections leaves no room for this one."""
+        """Whether this connection exceeds the connection limit."""
         ...
 
     def misunderstood(self, reason: str, host: str) -> None:
-        """A client begins with something else than is expected, such as TLS in place of HTTP."""
+        """Reports a client that uses the wrong protocol, such as TLS on a plain HTTP port."""
         ...
 
 
 class Connection(asyncio.BufferedProtocol):
-    """Serves one client.
+    """Serves a client connection.
 
     Attributes:
-        refusal: what all is answered with, and nothing is read; to be set before there is a client.
+        refusal: if set, the connection sends this error and closes without reading a request. Set
+            it before the transport is connected.
     """
 
-    # Filled by the kernel and emptied before anything else happens, so one serves all.
+    # The buffer is consumed immediately after each read, so all connections can share it.
     _shared = bytearray(_READ_BYTES)
     _shared_view = memoryview(_shared)
 
@@ -105,8 +108,8 @@ class Connection(asyncio.BufferedProtocol):
         self._searched_bytes = 0
         self._body: IncomingBody = _NO_BODY
         self._head: RequestHead | None = None
-        self._input: asyncio.Future[None] | None = None  # somebody waits for bytes
-        self._output: asyncio.Future[None] | None = None  # somebody waits for room
+        self._input: asyncio.Future[None] | None = None  # resolved when data arrives
+        self._output: asyncio.Future[None] | None = None  # resolved when writing can resume
         self._client: tuple[str, int] | None = None
         self._scheme = "http"
         self._tls_version = ""
@@ -125,11 +128,11 @@ class Connection(asyncio.BufferedProtocol):
         self._stalled_since_s = _NEVER_S
         self._unsent_bytes = 0
 
-    # --- what the event loop calls
+    # --- event loop callbacks
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """The client has connected (and shaken hands)."""
-        self._transport = cast("asyncio.Transport", transport)  # uvloop's are no subclasses
+        """Starts serving a client that has connected and completed any handshake."""
+        self._transport = cast("asyncio.Transport", transport)  # uvloop does not subclass it
         peer = transport.get_extra_info("peername")
         if self._client is None and isinstance(peer, tuple):
             self._client = (peer[0], peer[1])
@@ -148,7 +151,7 @@ class Connection(asyncio.BufferedProtocol):
         self._task = self._loop.create_task(self._serve())
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """It is no more."""
+        """Unregisters the connection and wakes any waiting task."""
         del exc
         self._is_gone = True
         self._owner.closed(self)
@@ -156,14 +159,14 @@ class Connection(asyncio.BufferedProtocol):
         _settle(self._output)
 
     def get_buffer(self, sizehint: int) -> memoryview:
-        """Where the next bytes belong."""
+        """Returns the buffer for the next read."""
         del sizehint
         if self._body is _NO_BODY or (body := self._body_to_fill()) is None:
             return self._shared_view
         return body.space()
 
     def buffer_updated(self, nbytes: int) -> None:
-        """So many bytes have come in there."""
+        """Handles `nbytes` new bytes in the buffer from `get_buffer`."""
         if self._body is not _NO_BODY and (body := self._body_to_fill()) is not None:
             body.advance(nbytes)
             if body.is_ready:
@@ -178,46 +181,48 @@ class Connection(asyncio.BufferedProtocol):
         self._wake()
 
     def _body_to_fill(self) -> SizedBody | None:
-        """The one whose next bytes come in next, if they go straight to where they belong."""
+        """Returns the current body if the next bytes can be read directly into its buffer."""
         body = self._body
         if isinstance(body, SizedBody) and not body.is_ready and not self._pending:
             return body
         return None
 
     def eof_received(self) -> bool:
-        """The client sends no more. It may still want its answer."""
+        """Handles a half-close. The client may still be waiting for its response."""
         self._is_at_eof = True
         self._wake()
         return self._scheme == "http" and not self._is_ending
 
     def pause_writing(self) -> None:
-        """The client doesn't read as fast as we write."""
+        """Applies backpressure when the client reads more slowly than the server writes."""
         self._is_writable = False
 
     def resume_writing(self) -> None:
-        """It has caught up."""
+        """Resumes sending after the write buffer has drained."""
         self._is_writable = True
         _settle(self._output)
 
-    # --- what the server calls
+    # --- server callbacks
 
     def begin_with(self, client: tuple[str, int] | None, data: bytes) -> None:
-        """Takes what was read before there is a transport: whom a proxy names, or first bytes."""
+        """Sets the proxied client address and any bytes that were read before the transport
+        existed.
+        """
         self._client = client
         self._pending += data
 
     def stop(self) -> None:
-        """Ends when the present request is answered; at once where there is none."""
+        """Closes the connection after the current request, or immediately if it is idle."""
         self._keeps_alive = False
         if self._head is None and not self._pending:
             self._transport.close()
 
     def abort(self) -> None:
-        """Ends now."""
+        """Closes the connection immediately."""
         self._transport.abort()
 
     def look(self, now_s: float) -> None:
-        """Does what has become due."""
+        """Enforces the timeouts that have expired."""
         if now_s >= self._deadline_s:
             self._transport.abort() if self._is_ending else self._transport.close()
         if self._output is not None:
@@ -254,12 +259,13 @@ class Connection(asyncio.BufferedProtocol):
         else:
             self._end()
         finally:
-            # A large buffer of a body that broke off would count as being filled for ever.
+            # Release the buffer of an interrupted body, which would otherwise stay charged to the
+            # memory budget.
             self._body.discard()
             self._body = _NO_BODY
 
     async def _next_head(self) -> bytes | None:
-        """The next head; None if there won't be one."""
+        """Reads the next request line and headers. Returns None if the client has disconnected."""
         timeout_s = self._owner.limits.head_timeout_s
         self._deadline_s = self._loop.time() + timeout_s
         has_begun = False
@@ -310,7 +316,7 @@ class Connection(asyncio.BufferedProtocol):
             self._begin_body(head)
         await self._owner.application(self._scope(head), self._receive, self._send)
         if not response.is_complete:
-            if self._is_gone:  # it ended because `send` has told it so
+            if self._is_gone:  # the application stopped because `send` reported the disconnect
                 raise ClientGoneError("the client has left")
             raise RuntimeError("the application hasn't answered")
         self._head = None
@@ -349,7 +355,7 @@ class Connection(asyncio.BufferedProtocol):
         else:
             self._body = SizedBody(head.content_length, self._owner.buffer_room)
             self._body.feed(self._pending)
-        # Nobody has said yet that it is wanted.
+        # Do not read the body until the application requests it.
         self._stop_reading_body()
 
     def _stop_reading_body(self) -> None:
@@ -437,10 +443,10 @@ class Connection(asyncio.BufferedProtocol):
         if self._is_gone:
             raise ClientGoneError("the client has left")
 
-    # --- the end
+    # --- closing
 
     def _refuse(self, error: RefusedHeadError) -> None:
-        """Answers what isn't understood, and ends."""
+        """Sends an error response for a malformed request and closes the connection."""
         headers, body = self._owner.render_refusal(error)
         headers += [(b"content-length", b"%d" % len(body)), CLOSE]
         head = render_response_head(error.status, headers, self._owner.date.line)
@@ -449,8 +455,8 @@ class Connection(asyncio.BufferedProtocol):
         self._end()
 
     def _end(self) -> None:
-        """Ends as gently as the client lets us: closing with bytes unread resets the connection,
-        and the client may lose its answer.
+        """Closes the connection gracefully. Closing with unread input would reset the connection,
+        and the client could lose its response.
         """
         if self._is_gone:
             return
@@ -488,7 +494,7 @@ class Connection(asyncio.BufferedProtocol):
 
 
 class _Response:
-    """How far an answer has come; stops an application that breaks its own promises."""
+    """Tracks the progress of a response and checks that its body matches its Content-Length."""
 
     __slots__ = ("_is_head", "_left_bytes", "headers", "is_complete", "is_head_sent", "status")
 
@@ -501,7 +507,7 @@ class _Response:
         self.status = 0
 
     def begin(self, status: int, headers: HeaderPairs) -> None:
-        """Takes the head. Raises RuntimeError if it doesn't say how long the body will be."""
+        """Stores the status and headers. Raises RuntimeError if Content-Length is missing."""
         self.status, self.headers = status, headers
         if self._is_head or status in _WITHOUT_BODY:
             return
@@ -512,7 +518,7 @@ class _Response:
         raise RuntimeError("an answer without a content length")
 
     def count(self, size_bytes: int, *, more: bool) -> None:
-        """Takes note of a piece. Raises RuntimeError if there is too much or too little."""
+        """Counts a piece of the body. Raises RuntimeError if the body is too long or too short."""
         self._left_bytes -= size_bytes
         if self._left_bytes < 0 or (not more and self._left_bytes > 0):
             raise RuntimeError("an answer that isn't as long as it says")

@@ -1,10 +1,9 @@
-"""Accepts connections and shakes hands on them; each has its place before its first byte.
+"""Accepts connections and performs their handshakes: a PROXY header, TLS, or both.
 
-A handshake is what comes before HTTP: a proxy's header, TLS, or one after the other.
-
-An event loop's own TLS server says nothing of a connection until its handshake is over: any number
-of clients could connect and stay silent. Here a connection is counted when it is accepted, and no
-longer when its handshake fails or takes too long. Who speaks plain HTTP is told so, in plain HTTP.
+The event loop's own TLS server does not report a connection until its handshake completes, so any
+number of clients could connect and stay silent. This listener counts a connection from the moment
+it is accepted until its handshake fails or times out. A client that sends plain HTTP to a TLS port
+gets an explanation in plain HTTP.
 """
 
 from __future__ import annotations
@@ -33,15 +32,16 @@ _logger = logging.getLogger(__name__)
 
 
 class HandshakeListener:
-    """Listens on a socket, from now on.
+    """Accepts connections on a socket, starting immediately.
 
     Args:
-        owner: of the connections. Its `closed` is called, too, for one whose handshake fails.
-        listening: not blocking; closed by `close`.
-        proxies: who may say whose connection it is.
+        owner: the server that owns the connections. Its `closed` method is also called after a
+            failed handshake.
+        listening: a non-blocking listening socket, which `close` closes.
+        proxies: the networks that may send a PROXY header.
 
     Attributes:
-        context: what the next handshake is made with; None for plain HTTP.
+        context: the TLS context for new handshakes, or None for plain HTTP.
     """
 
     def __init__(
@@ -61,7 +61,7 @@ class HandshakeListener:
         self._acceptor = Acceptor(listening, self._accepted)
 
     def close(self) -> None:
-        """Accepts no more, and ends those that haven't shaken hands yet. Harmless a second time."""
+        """Stops accepting and cancels the handshakes in progress. Closing twice is harmless."""
         if self._is_closed:
             return
         self._is_closed = True
@@ -106,7 +106,7 @@ class HandshakeListener:
                     ssl_handshake_timeout=timeout_s,
                     ssl_shutdown_timeout=LINGER_S,
                 )
-        except OSError as error:  # whatever the client did wrong, or didn't do in time
+        except OSError as error:  # any client error or timeout
             _logger.debug("a handshake failed: %s", error)
             client.close()
             self._owner.closed(connection)
@@ -117,7 +117,7 @@ class HandshakeListener:
             del self._shaking[connection]
 
     async def _take_header(self, connection: Connection, client: socket.socket) -> bytes:
-        """Tells the connection of its PROXY header; returns what was read of something else."""
+        """Passes any PROXY header to the connection. Returns other bytes that were consumed."""
         try:
             opening = await read_opening(client, self._proxies)
         except RefusedHeadError as refusal:

@@ -7,13 +7,13 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class HttpLimits:
-    """The limits of the server.
+    """The connection, size and time limits of the HTTP server.
 
     Attributes:
-        connection_count_max: those that come on top are told so with their next request.
-        head_size_bytes_max: from the request line to the empty line.
-        head_timeout_s: for a head to come in, for a handshake, and for a connection to be idle.
-        send_timeout_s: how long a client may read nothing while there is something to read.
+        connection_count_max: additional connections get an error on their next request.
+        head_size_bytes_max: the maximum size of the request line and headers.
+        head_timeout_s: the timeout for request headers, handshakes and idle connections.
+        send_timeout_s: how long a client may leave pending response data unread.
     """
 
     connection_count_max: int

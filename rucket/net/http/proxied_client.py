@@ -1,8 +1,8 @@
-"""The client behind a proxy: takes the PROXY header off a connection, and no byte after it.
+"""Reads the PROXY header from a connection without consuming any byte after it.
 
-What follows may be TLS, which the event loop has to read from the socket itself. The specification
-has a port demand the header of all. Here proxies may leave it out, since commands and health checks
-connect from their hosts as well; it is their address that tells them from who would lie.
+The following bytes may be TLS, which the event loop must read from the socket itself. The PROXY
+specification makes the header mandatory on a port. Rucket makes it optional, because commands and
+health checks also connect from proxy hosts. The source address decides whether a header is trusted.
 """
 
 from __future__ import annotations
@@ -30,11 +30,12 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Opening:
-    """How a connection has begun.
+    """The result of checking the start of a connection for a PROXY header.
 
     Attributes:
-        client: host and port that a header has named.
-        taken: what was read since it might have become a header, as the P of PUT, and didn't.
+        client: the host and port from the header.
+        taken: bytes that were consumed because they could have started a header, such as the P of
+            PUT, but that belong to the request.
     """
 
     client: tuple[str, int] | None = None
@@ -42,11 +43,11 @@ class Opening:
 
 
 async def read_opening(peer: socket.socket, proxies: Sequence[Network]) -> Opening:
-    """Waits until it is clear whether there is a header, for as long as that takes.
+    """Waits, without a timeout, until it is clear whether the connection starts with a header.
 
     Raises:
-        RefusedHeadError: the header is malformed, or doesn't come from one of `proxies`.
-        OSError: the connection has broken.
+        RefusedHeadError: the header is malformed, or the sender is not in `proxies`.
+        OSError: the connection failed.
     """
     taken = b""
     while ahead := await first_bytes(peer, SIZE_BYTES_MAX - len(taken)):
@@ -63,7 +64,7 @@ async def read_opening(peer: socket.socket, proxies: Sequence[Network]) -> Openi
             peer.recv(header.size_bytes - len(taken))
             _require_proxy(peer.getpeername()[0], proxies)
             return Opening(header.client)
-        # Left where they are, they would make the socket readable without anything new.
+        # Consume these bytes. Otherwise, the socket would stay readable with no new data.
         taken += peer.recv(len(ahead))
     return Opening(taken=taken)
 

@@ -1,4 +1,4 @@
-"""The header by which a proxy that relays TCP says whose connection it is: bytes in, a client out.
+"""Parses the PROXY protocol header, with which a TCP proxy passes on the client's address.
 
 Source: HAProxy's "The PROXY protocol", §2.1 (version 1, a line) and §2.2 (version 2, binary).
 """
@@ -15,7 +15,7 @@ from rucket.model.bind_address import PORT_MAX
 from rucket.model.client_address import client_address
 
 SIZE_BYTES_MAX: Final = 4096
-"""Version 2 could have 64 KiB; with all that proxies add, it has some hundred bytes."""
+"""Version 2 allows 64 KiB, but real headers have a few hundred bytes even with extensions."""
 
 _LINE_START: Final = b"PROXY "
 _LINE_END: Final = b"\r\n"
@@ -30,20 +30,20 @@ _FIXED: Final = struct.Struct("!12xBBH")
 _LOCAL, _PROXY = 0x20, 0x21
 _FAMILY_MAX, _TRANSPORT_MAX = 3, 2
 _ENDS_BY_FAMILY: Final = {1: struct.Struct("!4s4xH2x"), 2: struct.Struct("!16s16xH2x")}
-"""Address and port of the source, in IPv4 and IPv6; those of the destination are passed over."""
+"""The layout of the source address and port for IPv4 and IPv6. The destination is skipped."""
 
 
 class MalformedProxyHeaderError(ValueError):
-    """It begins as a header, and is none."""
+    """The data starts like a PROXY header but is invalid."""
 
 
 @dataclass(frozen=True, slots=True)
 class ProxyHeader:
-    """What a connection begins with.
+    """A parsed PROXY header.
 
     Attributes:
-        size_bytes: what follows is the client's.
-        client: host and port; None where the proxy speaks for itself, or knows no IP address.
+        size_bytes: the length of the header, after which the client's data starts.
+        client: the host and port, or None for the proxy's own connection or a non-IP client.
     """
 
     size_bytes: int
@@ -54,11 +54,12 @@ NO_HEADER: Final = ProxyHeader(0, None)
 
 
 def parse_proxy_header(data: bytes) -> ProxyHeader | None:
-    """The header in the first bytes of a connection, or `NO_HEADER`; None until they tell, which
-    `SIZE_BYTES_MAX` of them do.
+    """Parses the first bytes of a connection into a header or `NO_HEADER`.
+
+    Returns None if more bytes are needed. `SIZE_BYTES_MAX` bytes are always enough.
 
     Raises:
-        MalformedProxyHeaderError: it says what is wrong.
+        MalformedProxyHeaderError: the header is invalid. The message gives the reason.
     """
     if data.startswith(_LINE_START):
         return _parse_line(data)
@@ -68,7 +69,9 @@ def parse_proxy_header(data: bytes) -> ProxyHeader | None:
 
 
 def begins_as_proxy_header(head: bytes) -> bool:
-    """Whether this is why a head isn't HTTP; empty lines before it have been passed over."""
+    """Whether a malformed request is really a PROXY header. Leading empty lines are already
+    gone.
+    """
     return head.startswith((_LINE_START, _SIGNATURE.lstrip(_LINE_END)))
 
 
@@ -114,7 +117,7 @@ def _parse_binary(data: bytes) -> ProxyHeader | None:
 
 
 def _client_of(protocol: int, rest: bytes) -> tuple[str, int] | None:
-    """What lies behind the addresses (TLVs) isn't looked at."""
+    """Extracts the source address and port. Ignores the TLVs after the addresses."""
     family, transport = divmod(protocol, 16)
     if family > _FAMILY_MAX or transport > _TRANSPORT_MAX:
         raise MalformedProxyHeaderError(f"family and transport {protocol:#04x} are unknown")

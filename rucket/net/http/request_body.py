@@ -1,8 +1,8 @@
-"""The body of a request on its way in.
+"""Buffers for incoming request bodies.
 
-A body of known length is read by the kernel straight into the buffer that the application gets.
-That one begins small and grows only for those who really send: announcing costs us nothing. One in
-chunks is taken apart by llhttp. Source: RFC 9112 §6 and §7.
+The kernel reads a body of known length directly into the buffer that the application receives. The
+buffer starts small and grows only as data arrives, so a large Content-Length alone costs no memory.
+llhttp decodes chunked bodies. Source: RFC 9112 §6 and §7.
 """
 
 from __future__ import annotations
@@ -19,29 +19,31 @@ _CHUNKED_HEAD = b"POST / HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n"
 
 
 class MalformedBodyError(Exception):
-    """The chunks of a body aren't chunks."""
+    """The chunked encoding of a body is invalid."""
 
 
 class BufferRoom(Protocol):
-    """The memory budget of large buffers."""
+    """The memory budget for large buffers."""
 
     def acquire(self, size_bytes: int) -> bool:
-        """Whether there may be another one; then `release` has to follow."""
+        """Tries to reserve memory for a buffer. A successful call must be followed by `release`."""
         ...
 
     def release(self, size_bytes: int) -> None:
-        """One has been handed over, or given up."""
+        """Releases the reservation for a buffer that was handed over or discarded."""
         ...
 
 
 class IncomingBody(Protocol):
-    """A body, as a connection sees it."""
+    """A connection's interface to an incoming request body."""
 
     __slots__ = ()
 
     @property
     def is_ready(self) -> bool:
-        """Whether `take` should be called: there is a full piece, or the end."""
+        """Whether a full piece is buffered or the body has ended, so that `take` should be
+        called.
+        """
         ...
 
     @property
@@ -51,33 +53,33 @@ class IncomingBody(Protocol):
 
     @property
     def has_ended(self) -> bool:
-        """Whether all of it has come in, taken or not."""
+        """Whether the whole body has arrived, even if it has not been taken yet."""
         ...
 
     @property
     def is_followed(self) -> bool:
-        """Whether something came right behind it, and is lost: the connection can't go on."""
+        """Whether data after the body was discarded, so that the connection cannot be reused."""
         ...
 
     def take(self) -> bytes | bytearray:
-        """The bytes that have come in since; the caller's from now on."""
+        """Returns the buffered bytes and passes their ownership to the caller."""
         ...
 
     def feed(self, data: bytearray) -> None:
-        """Takes what belongs to the body from the beginning of `data`, and removes it there.
+        """Consumes the bytes that belong to the body from the start of `data`.
 
         Raises:
-            MalformedBodyError: it can't be what it should.
+            MalformedBodyError: the body's framing is invalid.
         """
         ...
 
     def discard(self) -> None:
-        """Gives up what has come in."""
+        """Discards the buffered bytes."""
         ...
 
 
 class NoIncomingBody(IncomingBody):
-    """Of a request without one."""
+    """The body of a request that has no body."""
 
     is_ready = True
     has_some = False
@@ -90,19 +92,19 @@ class NoIncomingBody(IncomingBody):
 
     @override
     def feed(self, data: bytearray) -> None:
-        """Leaves all of it to the next request."""
+        """Consumes nothing, because all data belongs to the next request."""
 
     @override
     def discard(self) -> None:
-        """There is nothing."""
+        """Does nothing."""
 
 
 class SizedBody(IncomingBody):
     """A body of known length.
 
     Args:
-        size_bytes: more than 0.
-        room: for large buffers; where there is none, the bytes come in small ones.
+        size_bytes: the length, which must be positive.
+        room: the budget for large buffers. Small buffers are used when it is exhausted.
     """
 
     __slots__ = ("_buffer", "_filled_bytes", "_is_large", "_left_bytes", "_room")
@@ -110,7 +112,7 @@ class SizedBody(IncomingBody):
     is_followed = False
 
     def __init__(self, size_bytes: int, room: BufferRoom) -> None:
-        self._left_bytes = size_bytes  # beyond what is in the buffer
+        self._left_bytes = size_bytes  # bytes not yet received
         self._room = room
         self._is_large = False
         self._buffer = bytearray()
@@ -134,13 +136,13 @@ class SizedBody(IncomingBody):
         return self._left_bytes == 0
 
     def space(self) -> memoryview:
-        """Where the next bytes belong; not empty while the body hasn't ended and isn't ready."""
+        """Returns the free part of the buffer, which is not empty unless the body is ready."""
         if not self._buffer:
             self._buffer = bytearray(min(self._left_bytes, SMALL_PIECE_BYTES))
         return memoryview(self._buffer)[self._filled_bytes :]
 
     def advance(self, size_bytes: int) -> None:
-        """So many bytes have come into `space`."""
+        """Records that `size_bytes` bytes were read into `space`."""
         self._filled_bytes += size_bytes
         self._left_bytes -= size_bytes
         if self._left_bytes and self._filled_bytes == len(self._buffer) and not self._is_large:
@@ -166,7 +168,7 @@ class SizedBody(IncomingBody):
     def feed(self, data: bytearray) -> None:
         while data and not self.is_ready:
             if not self._buffer and len(data) >= self._left_bytes <= SMALL_PIECE_BYTES:
-                # All of it came with the head, as that of most small ones does.
+                # The whole body arrived with the headers, as most small bodies do.
                 self._buffer = data[: self._left_bytes]
                 size_bytes = self._left_bytes
             else:
@@ -186,8 +188,10 @@ class SizedBody(IncomingBody):
 
 
 class ChunkedBody(IncomingBody):
-    """A body in chunks. What comes with its end, before the answer, isn't looked at: the parser
-    doesn't say where it begins. Clients wait for the answer, and may go on then.
+    """A body with chunked transfer encoding.
+
+    Pipelined data that arrives with the last chunk is discarded, because the parser does not report
+    where it starts. Clients that wait for the response can reuse the connection.
     """
 
     has_ended = False
@@ -214,7 +218,7 @@ class ChunkedBody(IncomingBody):
             self._piece += data
 
     def on_message_begin(self) -> None:
-        """Called by the parser, for what it takes for the next request as well."""
+        """Called by the parser, including at the start of a pipelined request."""
         self.is_followed = self.has_ended
 
     def on_message_complete(self) -> None:

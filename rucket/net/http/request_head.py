@@ -1,7 +1,7 @@
-"""The head of a request: where it ends, what it says, and which heads aren't understood.
+"""Parses and validates the request line and headers.
 
-Parsed by llhttp (in httptools) without its leniencies, so that no two readings of a request are
-possible where something else stands between the client and us. Source: RFC 9112 §2 to §7.
+Parsing uses llhttp (through httptools) in strict mode, so that Rucket and an intermediary cannot
+interpret a request differently. Source: RFC 9112 §2 to §7.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _NOTHING = b"0"
 
 
 class RefusedHeadError(Exception):
-    """This head isn't answered by the application."""
+    """The request is rejected before it reaches the application."""
 
     def __init__(self, status: HTTPStatus, reason: str) -> None:
         super().__init__(reason)
@@ -30,14 +30,14 @@ class RefusedHeadError(Exception):
 
 
 class RequestHead(msgspec.Struct, frozen=True):
-    """The parsed head of a request. A Struct, because one is made for every request.
+    """The parsed request line and headers. A Struct, because it is allocated for every request.
 
     Attributes:
-        target: path and query, as they came.
-        headers: names in lower case, in order.
-        content_length: of the body; 0 if there is none, or if it comes in chunks.
-        keeps_alive: whether the client wants to go on using its connection.
-        awaits_continue: whether it sends the body when asked to.
+        target: the raw path and query.
+        headers: the headers in order, with lowercase names.
+        content_length: the body length, or 0 if the body is absent or chunked.
+        keeps_alive: whether the client wants to reuse the connection.
+        awaits_continue: whether the client waits for ``100 Continue`` before sending the body.
     """
 
     method: str
@@ -51,29 +51,29 @@ class RequestHead(msgspec.Struct, frozen=True):
 
     @property
     def has_body(self) -> bool:
-        """Whether something may follow that isn't the next request."""
+        """Whether a body follows the headers."""
         return self.is_chunked or self.content_length > 0
 
     @property
     def is_http_1_0(self) -> bool:
-        """Whether the client has to be told that its connection is kept."""
+        """Whether the client uses HTTP/1.0, which needs an explicit keep-alive header."""
         return self.http_version == _HTTP_1_0
 
 
 def parse_request_head(data: bytes) -> RequestHead:
-    """Reads a head.
+    """Parses a request line and headers.
 
     Args:
-        data: from the request line to the empty line, inclusive, and nothing after it.
+        data: the bytes from the request line up to and including the empty line.
 
     Raises:
-        RefusedHeadError: it isn't one, or it asks for what isn't done here.
+        RefusedHeadError: the request is malformed or uses an unsupported feature.
     """
     reader = _HeadReader()
     try:
         reader.parser.feed_data(data)
     except httptools.HttpParserUpgrade:
-        pass  # nobody has to accept an upgrade: the request is answered as it stands
+        pass  # servers may ignore an upgrade, so handle the request normally
     except httptools.HttpParserInvalidMethodError as error:
         if begins_as_proxy_header(data):
             raise RefusedHeadError(
@@ -90,7 +90,7 @@ def parse_request_head(data: bytes) -> RequestHead:
 
 
 class _HeadReader:
-    """Takes what the parser finds."""
+    """Collects the parser's callbacks."""
 
     def __init__(self) -> None:
         self.parser = httptools.HttpRequestParser(self)
@@ -106,12 +106,12 @@ class _HeadReader:
         self._headers.append((name.lower(), value.rstrip(b" \t")))
 
     def on_headers_complete(self) -> None:
-        # Asked later, the parser may have forgotten.
+        # The parser may reset these values after this callback.
         self._http_version = self.parser.get_http_version()
         self._keeps_alive = self.parser.should_keep_alive()
 
     def head(self) -> RequestHead:
-        """The parsed head."""
+        """Validates the collected fields and returns the parsed request."""
         version = self._http_version
         if version not in _VERSIONS:
             raise RefusedHeadError(
@@ -150,7 +150,7 @@ def _is_chunked(coding: bytes) -> bool:
 
 
 def _origin_form(target: bytes) -> bytes:
-    """Path and query; of an absolute URL, as proxies are sent, those parts of it."""
+    """Returns the path and query of a target, which may be an absolute URL as sent to proxies."""
     if target.startswith(b"/") or target == b"*":
         return target
     try:

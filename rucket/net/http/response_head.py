@@ -1,4 +1,4 @@
-"""The head of a response, as it goes over the wire. Source: RFC 9112 §4, RFC 9110 §6.6.1."""
+"""Serializes the status line and response headers. Source: RFC 9112 §4, RFC 9110 §6.6.1."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ _STATUS_LINES = {
 
 
 def render_response_head(status: int, headers: HeaderPairs, date: bytes) -> bytes:
-    """Status line and headers.
+    """Serializes a status line and headers.
 
     Args:
-        headers: without ``date``.
-        date: `DateHeader.line`.
+        headers: all headers except ``date``.
+        date: the value of `DateHeader.line`.
 
     Raises:
-        ValueError: a value has a line end in it, with which it could pass for more headers.
+        ValueError: a value contains a line break, which would allow header injection.
     """
     status_line = _STATUS_LINES.get(status) or b"HTTP/1.1 %d \r\n" % status
     lines = b"\r\n".join([date, *map(b": ".join, headers)])
@@ -38,7 +38,7 @@ def render_response_head(status: int, headers: HeaderPairs, date: bytes) -> byte
 
 
 class DateHeader:
-    """The ``date`` header of the present second."""
+    """A cached ``date`` header for the current second."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -47,7 +47,9 @@ class DateHeader:
         self.renew()
 
     def renew(self) -> None:
-        """To be called now and then, so that not every response has to look at the clock."""
+        """Refreshes the header. Call this periodically, so that responses need not read the
+        clock.
+        """
         second = self._clock.wall_ms() // 1000
         if second != self._second:
             self._second = second

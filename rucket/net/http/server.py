@@ -1,4 +1,4 @@
-"""Listens, counts connections, and sees to it that none takes for ever."""
+"""The HTTP server, which listens, limits the number of connections and enforces timeouts."""
 
 from __future__ import annotations
 
@@ -23,13 +23,15 @@ if TYPE_CHECKING:
     from rucket.ports.clock import Clock
 
 LOOK_INTERVAL_S: Final = 0.1
-"""Time-outs strike that much late at the most."""
+"""The interval between timeout checks. A timeout fires at most this much late."""
 
 ACCEPTED_ON_TOP: Final = 256
-"""How many connections above the limit are accepted, so that they can be answered."""
+"""The number of connections that are accepted above the limit, so that they can be sent an
+error.
+"""
 
 MISUNDERSTOOD_INTERVAL_S: Final = 10.0
-"""One line in the log is enough for all clients that speak the wrong protocol within this time."""
+"""The minimum interval between log lines about clients that use the wrong protocol."""
 
 _BACKLOG = 1024
 
@@ -37,12 +39,12 @@ _logger = logging.getLogger(__name__)
 
 
 class HttpServer:
-    """Serves an application on one port.
+    """Serves an application on a port.
 
     Args:
-        render_refusal: makes headers and body of the answer to a head that isn't understood.
-        clock: for the date header.
-        buffer_room: for the bodies of requests.
+        render_refusal: builds the response headers and body for a malformed request.
+        clock: provides the time for the date header.
+        buffer_room: the memory budget for request bodies.
     """
 
     def __init__(
@@ -58,7 +60,7 @@ class HttpServer:
         self.limits = limits
         self.date = DateHeader(clock)
         self.buffer_room = buffer_room
-        # In the order in which they came.
+        # Both dictionaries are in order of arrival.
         self._connections: dict[Connection, None] = {}
         self._on_top: dict[Connection, None] = {}
         self._listener: asyncio.Server | HandshakeListener | None = None
@@ -74,19 +76,19 @@ class HttpServer:
         tls: ssl.SSLContext | None = None,
         proxies: Sequence[Network] = (),
     ) -> tuple[str, int]:
-        """Serves from now on; other processes may listen on the same port.
+        """Starts serving. Other processes may listen on the same port.
 
         Args:
-            host: an address.
-            port: 0 for any that is free.
-            tls: for HTTPS.
-            proxies: whose connections may begin with a PROXY header, which names the client.
+            host: an IP address.
+            port: the port, or 0 for any free port.
+            tls: the TLS context for HTTPS.
+            proxies: the networks whose connections may start with a PROXY header.
 
         Returns:
-            The address it listens on.
+            The bound address.
 
         Raises:
-            OSError: it can't.
+            OSError: the address cannot be bound.
         """
         if tls is None and not proxies:
             loop = asyncio.get_running_loop()
@@ -108,16 +110,16 @@ class HttpServer:
         return address[0], address[1]
 
     def show_certificate(self, tls: ssl.SSLContext) -> None:
-        """To who connects from now on."""
+        """Uses the given TLS context for new connections."""
         assert isinstance(self._listener, HandshakeListener), "it listens, and speaks TLS"
         self._listener.context = tls
 
     async def stop(self, timeout_s: float) -> None:
-        """Takes no more connections, finishes what is in flight, and ends the rest."""
+        """Stops accepting, waits up to `timeout_s` for requests in flight, and aborts the rest."""
         assert self._listener is not None, "it listens"
         self._listener.close()
         self._is_stopping = True
-        await asyncio.sleep(0)  # who was accepted a moment ago finds the listener closed, and goes
+        await asyncio.sleep(0)  # let just-accepted connections see the closed listener
         for connection in list(self._connections):
             connection.stop()
         if self._connections:
@@ -134,10 +136,10 @@ class HttpServer:
             self._watch.cancel()
 
     def opened(self, connection: Connection) -> bool:
-        """A connection was accepted, or has shaken hands after that.
+        """Registers a connection after accept or after its handshake.
 
         Returns:
-            Whether it may stay.
+            Whether to keep the connection.
         """
         if connection in self._connections:
             return not self._is_stopping
@@ -150,7 +152,7 @@ class HttpServer:
         return True
 
     def closed(self, connection: Connection) -> None:
-        """A connection has ended; who has waited longest takes its place."""
+        """Unregisters a connection and gives its slot to the oldest connection over the limit."""
         if connection not in self._connections:
             return
         del self._connections[connection]
@@ -162,11 +164,11 @@ class HttpServer:
             self._all_gone.set()
 
     def is_one_too_many(self, connection: Connection) -> bool:
-        """Whether the limit on connections leaves no room for this one."""
+        """Whether this connection exceeds the connection limit."""
         return connection in self._on_top
 
     def misunderstood(self, reason: str, host: str) -> None:
-        """A client begins with something else than is expected, such as TLS in place of HTTP."""
+        """Logs a client that uses the wrong protocol, such as TLS on a plain HTTP port."""
         now_s = asyncio.get_running_loop().time()
         if now_s >= self._silent_until_s:
             self._silent_until_s = now_s + MISUNDERSTOOD_INTERVAL_S

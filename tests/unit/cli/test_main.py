@@ -95,7 +95,8 @@ def test_a_mistyped_command_is_answered_with_the_one_that_was_meant(
 def test_help_says_what_each_command_is_for_in_whole_sentences(command_line: CommandLine) -> None:
     """On a terminal of 80 columns, and in a pipe."""
     help_text = " ".join(command_line.run("cluster", "--help").output.split())
-    assert "Show the leader, the nodes' roles and clocks, as one node sees them." in help_text
+    summary = "Show the leader and each node's role and clock offset, as seen by the queried node."
+    assert summary in help_text
 
 
 def test_the_bare_command_explains_itself(command_line: CommandLine) -> None:

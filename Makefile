@@ -203,7 +203,7 @@ chart-files: .venv/installed ## Renew the chart's copies of alerts and dashboard
 	cp platform/monitoring/alerts.yaml infra/charts/rucket/files/alerts.yaml
 	cp platform/monitoring/dashboards/*.json infra/charts/rucket/files/dashboards/
 	manifest=docs/examples/kubernetes/rucket.yaml
-	made=$$(sed '/^---$$/,$$d' $$manifest; "$$helm" template rucket infra/charts/rucket --set auth.existingSecret=rucket --skip-tests)
+	made=$$(sed '/^---$$/,$$d' $$manifest; "$$helm" template rucket infra/charts/rucket --set auth.existingSecret=rucket --no-hooks)
 	printf '%s\n' "$$made" > $$manifest
 
 .PHONY: installed-test

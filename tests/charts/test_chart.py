@@ -12,10 +12,7 @@ from typing import Any, Final
 
 import pytest
 import yaml
-from rich.console import Console
 
-from rucket_platform.tools.helm import ensure_helm
-from rucket_platform.tools.progress import Progress
 from tests.server_process import free_ports
 
 ROOT: Final = Path(__file__).parents[2]
@@ -60,35 +57,15 @@ REUSED: Final = {
     "backup": {**TO_A_DIRECTORY["backup"], "interval": None, "keep": None},
     "tracing": {"url": "http://collector:4318", "sampleRatio": None},
 }
-NEWER_SECTIONS: Final = ("backup", "tracing", "encryption", "networkPolicy")
+NEWER_SECTIONS: Final = (
+    *("backup", "tracing", "encryption", "networkPolicy", "guard", "nodeSettings"),
+    *("commonLabels", "sidecars", "extraInitContainers", "extraObjects", "podAntiAffinity"),
+)
 SECRETS: Final = {
     "RUCKET__STORAGE__ENCRYPTION__MASTER_KEY": "ab" * 32,
     "RUCKET__STORAGE__ENCRYPTION__PREVIOUS_KEYS": json.dumps(["cd" * 32]),
     "RUCKET__TRACING__HEADERS": '["authorization: Bearer 5f2b"]',
 }
-
-
-@pytest.fixture(scope="module")
-def helm() -> str:
-    """The executable."""
-    return str(ensure_helm(Progress(Console(stderr=True))))
-
-
-@pytest.fixture
-def render(helm, tmp_path):
-    """Renders the chart; returns its documents by kind and name."""
-
-    def run(values: dict[str, Any], *options: str) -> dict[tuple[str, str], dict[str, Any]]:
-        file = tmp_path / "values.json"
-        file.write_text(json.dumps(values))
-        command = [helm, "template", "store", str(CHART), "--namespace", "eu", "-f", str(file)]
-        done = subprocess.run([*command, *options], capture_output=True, text=True, check=False)
-        if done.returncode:
-            raise ValueError(done.stderr)
-        documents = [each for each in yaml.safe_load_all(done.stdout) if each]
-        return {(each["kind"], each["metadata"]["name"]): each for each in documents}
-
-    return run
 
 
 @pytest.mark.parametrize("values", [SINGLE, CLUSTER, ALL, TO_A_DIRECTORY, REUSED])
@@ -125,7 +102,7 @@ def test_pods_obey_the_restricted_security_standard(values, render) -> None:
     """All of them, tests included: a namespace that enforces it takes the chart as it is."""
     pods = [_pod(each) for each in render(values).values() if _pod(each)]
 
-    assert len(pods) == 2
+    assert len(pods) == (6 if values is SINGLE else 7)  # the servers, four hooks, test and guard
     for pod in pods:
         context = pod["securityContext"]
         assert context["runAsNonRoot"]
@@ -198,6 +175,10 @@ def test_another_number_of_nodes_restarts_none(render) -> None:
         ({"backup": {"existingClaim": "shared"}}, "name it in backup.target"),
         ({"backup": {"secretKey": "not-here"}}, "secretKey"),
         ({"tracing": {"url": "collector:4318"}}, "tracing/url"),
+        ({"persistence": {"existingClaim": "mine"}}, "create the claims data-store-rucket-0"),
+        ({"persistence": {"devices": [{"name": "tmp", "size": "1Gi"}]}}, "volume named tmp"),
+        ({"persistence": {"devices": [{"name": "a"}]}}, "size"),
+        ({"nodeSettings": {"store-0": {}}}, "store-0"),
     ],
 )
 def test_a_wrong_value_is_refused_by_its_name(values, message, render) -> None:
@@ -279,6 +260,7 @@ def test_values_of_a_release_before_a_section_still_serve(render) -> None:
     """`helm upgrade --reuse-values` takes them without the defaults of what is new."""
     secrets = {"auth": {"existingSecret": "mine"}}
     earlier = {**secrets, **dict.fromkeys(NEWER_SECTIONS), "metrics": {"dashboards": None}}
+    earlier["persistence"] = dict.fromkeys(("devices", "weight", "existingClaim"))
 
     assert render(earlier) == render(secrets)
 
@@ -286,7 +268,7 @@ def test_values_of_a_release_before_a_section_still_serve(render) -> None:
 def test_the_manifest_without_helm_is_what_the_chart_makes(helm) -> None:
     """`make chart-files` renews it, below the Secret that people fill in."""
     command = [helm, "template", "rucket", str(CHART), "--set", "auth.existingSecret=rucket"]
-    done = subprocess.run([*command, "--skip-tests"], capture_output=True, text=True, check=True)
+    done = subprocess.run([*command, "--no-hooks"], capture_output=True, text=True, check=True)
     made = {json.dumps(each, sort_keys=True) for each in yaml.safe_load_all(done.stdout) if each}
 
     secret, *others = yaml.safe_load_all(MANIFEST.read_text())

@@ -88,6 +88,25 @@ class Release:
         found = Pods(self._release, self.namespace).all()
         return {pod["metadata"]["name"]: pod["metadata"]["uid"] for pod in found}
 
+    def may_evict(self, pod: str, *, is_dry_run: bool = True) -> bool:
+        """Requests an eviction as `kubectl drain` does, and returns whether it was granted."""
+        eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}}
+        path = f"/api/v1/namespaces/{self.namespace}/pods/{pod}/eviction"
+        done = subprocess.run(
+            ["kubectl", "create", "--raw", path + "?dryRun=All" * is_dry_run, "-f", "-"],
+            input=json.dumps(eviction),
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        assert done.returncode == 0 or "disruption budget" in done.stderr, done.stderr
+        return done.returncode == 0
+
+    def await_warning(self, reason: str, text: str) -> None:
+        """Returns once the guard has recorded an event that contains `text`."""
+        events = ("get", "events", f"--field-selector=reason={reason}", "-o=jsonpath={..message}")
+        wait_until(lambda: text in self.kubectl(*events), timeout_s=PATIENCE_S, what=reason)
+
     def wait_for(self, pod: str, *, is_ready: bool) -> None:
         """Returns once Kubernetes takes `pod` for ready, or not."""
         condition = f"--for=condition=Ready={is_ready}"

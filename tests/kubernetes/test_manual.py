@@ -74,7 +74,7 @@ def test_three_commands_install_and_try_it(
 
     assert "http://store-rucket.storage.svc" in notes.out
     assert "an object was written, read five times, and removed" in tried.out
-    assert shell.type("kubectl -n storage get pods").out.count("1/1") == len(_PODS)
+    assert shell.type("kubectl -n storage get pods").out.count("1/1") == len([*_PODS, "guard"])
     with store.client_of_service() as client:
         client.create_bucket(Bucket=BUCKET)
         bodies |= write_objects(client, "first", 9)

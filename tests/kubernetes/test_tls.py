@@ -21,7 +21,8 @@ def test_a_certificate_is_renewed_in_place_or_changed_pod_by_pod(
     others = ("ingress.enabled=true", "networkPolicy.enabled=true")  # which the API has to take
     release.upgrade("persistence.size=5Gi", "tls.existingSecret=certificate", *others)
     assert "Succeeded" in release.helm("test", "store")
-    assert release.ask("status")["leader"]
+    assert "leader" in release.kubectl("exec", "store-0", "--", "rucket", "cluster", "status")
+    wait_until(lambda: release.may_evict("store-0"), timeout_s=PATIENCE_S, what="the guard")
     assert [_shown(release, pod) for pod in PODS] == [first] * 3
     pods = release.identities()
 

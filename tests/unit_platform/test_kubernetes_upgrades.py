@@ -73,6 +73,18 @@ def test_an_upgrade_ends_at_a_region_that_is_not_well(helm: Path) -> None:
     assert "--install eu" in (helm / "arguments").read_text()
 
 
+def test_a_refusal_of_a_hook_reaches_the_operator(helm: Path) -> None:
+    (helm / "answer").write_text("echo 'Error: pre-upgrade hooks failed' >&2; exit 1\n")
+    hook = pod("eu-enlarge-volumes-x", phase="Failed")
+    hook["metadata"]["labels"] = {"app.kubernetes.io/component": "enlarge-volumes"}
+    (helm / "pods").write_text(json.dumps({"items": [hook]}))
+    answer = f'case "$*" in *" logs "*) echo disk1 is not drained ;; *) cat {helm}/pods ;; esac\n'
+    (helm / "kubectl_answer").write_text(answer)
+
+    with pytest.raises(SubstrateError, match="eu-enlarge-volumes-x reports: disk1 is not drained"):
+        HelmReleaseKind(HelmReleases()).create(inputs("eu", "r:1"))
+
+
 def test_the_stack_file_goes_before_what_was_changed_by_hand(helm: Path) -> None:
     """Helm 4 refuses to change a field that kubectl has set, unless it is told to."""
     refusal = "echo 'conflict occurred while applying object' >&2; exit 1"

@@ -14,45 +14,83 @@ stringData:
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: rucket
+  name: "rucket"
   labels:
-    helm.sh/chart: rucket-0.2.0
-    app.kubernetes.io/name: rucket
     app.kubernetes.io/instance: rucket
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: rucket
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: rucket-0.2.0
 spec:
   maxUnavailable: 1
   selector:
     matchLabels:
-      app.kubernetes.io/name: rucket
-      app.kubernetes.io/instance: rucket
+      app.kubernetes.io/name: "rucket"
+      app.kubernetes.io/instance: "rucket"
+    matchExpressions:
+      - {key: statefulset.kubernetes.io/pod-name, operator: Exists}
+      - {key: rucket/state, operator: In, values: [in-sync]} # Every other pod counts as unavailable.
+---
+# Source: rucket/templates/poddisruptionbudget.yaml
+# Pods whose data the guard has not verified cannot be evicted. This budget normally selects no pod.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: rucket-unverified
+  labels:
+    app.kubernetes.io/instance: rucket
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: rucket
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: rucket-0.2.0
+spec:
+  maxUnavailable: 0
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: "rucket"
+      app.kubernetes.io/instance: "rucket"
+    matchExpressions:
+      - {key: statefulset.kubernetes.io/pod-name, operator: Exists}
+      - {key: rucket/state, operator: DoesNotExist}
 
+---
+# Source: rucket/templates/guard.yaml
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: rucket-guard
+  labels:
+    app.kubernetes.io/instance: rucket
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: rucket
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: rucket-0.2.0
+automountServiceAccountToken: false
 ---
 # Source: rucket/templates/serviceaccount.yaml
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: rucket
+  name: "rucket"
   labels:
-    helm.sh/chart: rucket-0.2.0
-    app.kubernetes.io/name: rucket
     app.kubernetes.io/instance: rucket
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: rucket
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: rucket-0.2.0
 automountServiceAccountToken: false
 ---
 # Source: rucket/templates/configmap.yaml
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: rucket
+  name: "rucket"
   labels:
-    helm.sh/chart: rucket-0.2.0
-    app.kubernetes.io/name: rucket
     app.kubernetes.io/instance: rucket
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: rucket
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: rucket-0.2.0
 data:
   rucket.toml: |
     [cluster]
@@ -72,101 +110,989 @@ data:
     
     [storage]
     data_dir = "/data"
-    finish_upgrades = "manual"
+    finish_upgrades = "manual"  
+  signing.py: |
+    """Signs requests with AWS Signature Version 4.
     
-  prepare_pod.py: |
-    """Runs before the server of each pod of a cluster.
-    
-    It writes the pod's settings, with its failure domain. A pod that comes later, because there are
-    more replicas now, has the cluster add its node; the first three begin a cluster, or find theirs.
+    The scripts of the chart use only the standard library, because they run in the image of any
+    Rucket release.
     """
     
     from __future__ import annotations
     
-    import json
-    import os
-    import ssl
-    import subprocess
-    import sys
+    import hashlib
+    import hmac
     import time
+    import urllib.parse
+    from typing import NamedTuple
+    
+    
+    class Credentials(NamedTuple):
+        """An access key and its secret key."""
+    
+        access_key: str
+        secret_key: str
+    
+    
+    def signed_headers(
+        method: str, url: str, body: bytes, credentials: Credentials, region: str
+    ) -> dict[str, str]:
+        """Returns the headers of a signed request. The query of `url` must be sorted and encoded."""
+        parts = urllib.parse.urlsplit(url)
+        timestamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+        checksum = hashlib.sha256(body).hexdigest()
+        scope = f"{timestamp[:8]}/{region}/s3/aws4_request"
+        headers = {
+            "host": parts.netloc.removesuffix(":80" if parts.scheme == "http" else ":443"),
+            "x-amz-content-sha256": checksum,
+            "x-amz-date": timestamp,
+        }
+        names = ";".join(headers)
+        header_lines = [f"{name}:{value}" for name, value in headers.items()]
+        canonical = "\n".join([method, parts.path, parts.query, *header_lines, "", names, checksum])
+        key = b"AWS4" + credentials.secret_key.encode()
+        for part in scope.split("/"):
+            key = hmac.digest(key, part.encode(), "sha256")
+        digest = hashlib.sha256(canonical.encode()).hexdigest()
+        text = f"AWS4-HMAC-SHA256\n{timestamp}\n{scope}\n{digest}"
+        signature = hmac.digest(key, text.encode(), "sha256").hex()
+        headers["authorization"] = (
+            f"AWS4-HMAC-SHA256 Credential={credentials.access_key}/{scope}, "
+            f"SignedHeaders={names}, Signature={signature}"
+        )
+        return headers
+  admin_api.py: |
+    """A client for the admin API of the release's pods."""
+    
+    from __future__ import annotations
+    
+    import http.client
+    import json
+    import socket
+    import ssl
+    import urllib.parse
+    from contextlib import closing, suppress
+    from pathlib import Path
+    from typing import TYPE_CHECKING, Any, NamedTuple
+    
+    from signing import Credentials, signed_headers
+    
+    if TYPE_CHECKING:
+        from collections.abc import Sequence
+    
+        from workload import Pod
+    
+    SECRETS = Path("/secrets")
+    PORT = 9000
+    CONNECT_TIMEOUT_S = 3
+    TIMEOUT_S = 20
+    SURVEY_TIMEOUT_S = 6 * 60 * 60
+    OK_TO_STOP = "ok-to-stop"
+    SAFE_TO_DESTROY = "safe-to-destroy"
+    
+    
+    class AdminError(Exception):
+        """A request to the admin API failed."""
+    
+    
+    class AccessError(AdminError):
+        """The pod refused the credentials, or its certificate is not trusted."""
+    
+    
+    class UnsupportedError(AdminError):
+        """The pod runs a release that lacks the route."""
+    
+    
+    class Verdict(NamedTuple):
+        """The result of a safety check, with the reason if the action is unsafe."""
+    
+        is_safe: bool
+        reason: str = ""
+    
+    
+    class AdminApi:
+        """Sends requests as the root user.
+    
+        Args:
+            domain: the DNS domain of the pods, which their certificate names.
+            credentials: the root key, if it is not mounted below `SECRETS`.
+        """
+    
+        def __init__(self, domain: str, credentials: Credentials | None = None) -> None:
+            self._domain = domain
+            self._credentials = [credentials] if credentials else []
+    
+        def request(
+            self, pod: Pod, method: str, target: str, body: object = None, timeout_s: float = TIMEOUT_S
+        ) -> Any:
+            """Sends a request to one pod, and returns the JSON response.
+    
+            Raises:
+                AdminError: the request failed.
+            """
+            content = b"" if body is None else json.dumps(body).encode()
+            status, response = 403, b"the Secret has no access_key and secret_key"
+            for credentials in self._known_credentials():
+                try:
+                    status, response = self._send(
+                        pod, (method, target, content), credentials, timeout_s
+                    )
+                except ssl.SSLCertVerificationError as error:
+                    raise AccessError(f"The certificate of {pod.name} is untrusted: {error}") from error
+                except (OSError, http.client.HTTPException) as error:
+                    raise AdminError(f"{pod.name} did not respond: {error}") from error
+                if status != 403:
+                    break
+            if status < 300:
+                return json.loads(response)
+            detail = response.decode(errors="replace")[:500]
+            kind = {403: AccessError, 404: UnsupportedError}.get(status, AdminError)
+            if "NoSuchNode" in detail:
+                kind = AdminError
+            raise kind(f"{pod.name} refused {method} {target} with HTTP {status}: {detail}")
+    
+        def request_any(
+            self, pods: Sequence[Pod], method: str, target: str, timeout_s: float = TIMEOUT_S
+        ) -> Any:
+            """Returns the response of the first serving pod that accepts the request.
+    
+            Raises:
+                AdminError: no pod accepted it. A transient error takes precedence over a subclass.
+            """
+            errors = []
+            for pod in [pod for pod in pods if pod.is_serving]:
+                try:
+                    return self.request(pod, method, target, timeout_s=timeout_s)
+                except AdminError as error:
+                    errors.append(error)
+            transient = [error for error in errors if type(error) is AdminError]
+            raise (transient or errors or [AdminError("No pod is ready.")])[0]
+    
+        def nodes(self, pods: Sequence[Pod]) -> dict[str, dict[str, Any]]:
+            """Returns the nodes of the cluster by name, as `rucket cluster list-nodes` shows them."""
+            found = self.request_any(pods, "GET", "/_cluster/nodes")["nodes"]
+            return {node["name"]: node for node in found}
+    
+        def check(
+            self, pods: Sequence[Pod], check: str, names: Sequence[str], *, may_estimate: bool = True
+        ) -> Verdict:
+            """Runs `OK_TO_STOP` or `SAFE_TO_DESTROY`, which can take hours. An error means unsafe.
+    
+            If no pod has these checks, `may_estimate` accepts that all other nodes are reachable and
+            lack no blobs. If no pod grants access, as during a change of the CA, a restart requires
+            all other pods to serve.
+            """
+            target = f"/_cluster/{check}?nodes={urllib.parse.quote(','.join(names), safe='')}"
+            try:
+                try:
+                    # A rolling update begins with the highest ordinal, so that pod is the newest.
+                    found = self.request_any(pods[::-1], "GET", target, SURVEY_TIMEOUT_S)
+                except UnsupportedError:
+                    if not may_estimate:
+                        raise
+                    # A restart destroys nothing, so it does not wait for the scan of new writes.
+                    known = {"is_counting": False} if check == OK_TO_STOP else {}
+                    nodes = self.nodes(pods)
+                    return _unless_behind([n for n in nodes if not is_in_sync(known | nodes[n])], names)
+            except AccessError as error:
+                if check != OK_TO_STOP:
+                    return Verdict(is_safe=False, reason=str(error))
+                return _unless_behind([pod.name for pod in pods if not pod.is_serving], names)
+            except AdminError as error:
+                return Verdict(is_safe=False, reason=str(error))
+            return Verdict(found["is_safe"], " ".join(found["reasons"]))
+    
+        def _known_credentials(self) -> list[Credentials]:
+            """Pods keep their root key until they restart, so the previous key is tried as well."""
+            with suppress(FileNotFoundError):
+                files = (SECRETS / "credentials" / key for key in Credentials._fields)
+                current = Credentials(*(file.read_text().rstrip("\r\n") for file in files))
+                if current not in self._credentials[:1]:
+                    self._credentials = [current, *self._credentials[:1]]
+            return self._credentials
+    
+        def _send(
+            self, pod: Pod, request: tuple[str, str, bytes], credentials: Credentials, timeout_s: float
+        ) -> tuple[int, bytes]:
+            method, target, content = request
+            host = f"{pod.name}.{self._domain}"
+            url = f"{pod.scheme}://{host}:{PORT}{target}"
+            headers = signed_headers(method, url, content, credentials, "us-east-1")
+            with closing(http.client.HTTPConnection(host, PORT)) as connection:
+                # DNS can still have the address of the pod's predecessor.
+                connection.sock = socket.create_connection((pod.address, PORT), CONNECT_TIMEOUT_S)
+                _detect_dead_peer(connection.sock)
+                if pod.scheme == "https":
+                    authority = SECRETS / "tls" / "ca.crt"
+                    trust = ssl.create_default_context(cafile=authority if authority.exists() else None)
+                    connection.sock = trust.wrap_socket(connection.sock, server_hostname=host)
+                connection.sock.settimeout(timeout_s)
+                connection.request(method, target, content or None, headers)
+                response = connection.getresponse()
+                return response.status, response.read()
+    
+    
+    def is_in_sync(node: dict[str, Any]) -> bool:
+        """Whether a node is reachable and is known to lack no replicas or fragments."""
+        if node["role"] == "unreachable" or node["work"] is None:
+            return False
+        missing_count, _, _, unseen_count = node["work"][:4]
+        # Older releases do not report `is_counting`. They count an incomplete scan as an unseen record.
+        return not missing_count and not node.get("is_counting", unseen_count)
+    
+    
+    def _unless_behind(behind: Sequence[str], excluded: Sequence[str]) -> Verdict:
+        others = ", ".join(name for name in behind if name not in excluded)
+        return Verdict(not others, others and f"These nodes are down or lack data: {others}.")
+    
+    
+    def _detect_dead_peer(connection: socket.socket) -> None:
+        """A check is silent for a long time. Keepalives end it within a minute if the pod is lost."""
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 10)
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 5)
+  kubernetes_api.py: |
+    """A minimal client for the Kubernetes API, authenticated as the pod's service account."""
+    
+    from __future__ import annotations
+    
+    import http.client
+    import json
+    import ssl
+    import urllib.error
     import urllib.request
+    from functools import cached_property
     from pathlib import Path
     from typing import Any
     
+    ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+    TIMEOUT_S = 15
+    
+    
+    class KubernetesError(Exception):
+        """The Kubernetes API refused a request or did not respond."""
+    
+    
+    class KubernetesApi:
+        """Sends requests for one namespace."""
+    
+        def __init__(self, namespace: str) -> None:
+            self.namespace = namespace
+    
+        def request(self, method: str, resource: str, body: dict[str, Any] | None = None) -> Any:
+            """Returns the JSON response, or None if the resource does not exist.
+    
+            Args:
+                resource: an absolute path, or a path in the namespace such as `pods/store-0`.
+    
+            Raises:
+                KubernetesError: the request failed.
+            """
+            group = "/apis/apps/v1" if resource.startswith("statefulsets") else "/api/v1"
+            path = resource if resource[0] == "/" else f"{group}/namespaces/{self.namespace}/{resource}"
+            media_type = "strategic-merge-patch+json" if method == "PATCH" else "json"
+            request = urllib.request.Request(
+                f"https://kubernetes.default.svc{path}",
+                None if body is None else json.dumps(body).encode(),
+                {
+                    "Authorization": f"Bearer {(ACCOUNT / 'token').read_text()}",
+                    "Content-Type": f"application/{media_type}",
+                },
+                method=method,
+            )
+            try:
+                with urllib.request.urlopen(request, timeout=TIMEOUT_S, context=self._trust) as reply:
+                    return json.load(reply)
+            except urllib.error.HTTPError as error:
+                if error.code == 404:
+                    return None
+                detail = error.read().decode(errors="replace")
+                message = json.loads(detail).get("message") if detail.startswith("{") else detail
+                raise KubernetesError(f"Kubernetes refused {method} {path}: {message}") from None
+            except (OSError, http.client.HTTPException) as error:
+                raise KubernetesError(f"{method} {path} failed: {error}") from error
+    
+        @cached_property
+        def _trust(self) -> ssl.SSLContext:
+            return ssl.create_default_context(cafile=ACCOUNT / "ca.crt")
+  workload.py: |
+    """A snapshot of the release's StatefulSet and its pods."""
+    
+    from __future__ import annotations
+    
+    import urllib.parse
+    from dataclasses import dataclass
+    from typing import TYPE_CHECKING, Any
+    
+    if TYPE_CHECKING:
+        from kubernetes_api import KubernetesApi
+    
+    GATE = "rucket/rollout-may-continue"
+    """The readiness gate. Kubernetes restarts the next pod only after this condition is true."""
+    STATE_LABEL = "rucket/state"
+    """Decides which PodDisruptionBudget covers a pod. Only the guard sets this label."""
+    
+    
+    @dataclass(frozen=True)
+    class Pod:
+        """A pod of the StatefulSet. Its Rucket node has the same name.
+    
+        Attributes:
+            is_serving: whether the server is ready, regardless of the readiness gate.
+            is_held: whether the readiness gate is still closed.
+            state: the value of `STATE_LABEL`, or an empty string.
+        """
+    
+        name: str
+        ordinal: int
+        address: str = ""
+        scheme: str = "http"
+        uid: str = ""
+        revision: str = ""
+        machine: str = ""
+        volumes: frozenset[str] = frozenset()
+        restart_count: int = 0
+        is_terminating: bool = False
+        is_serving: bool = False
+        is_held: bool = False
+        state: str = ""
+    
+        @property
+        def is_ready(self) -> bool:
+            """Whether Services route to the pod."""
+            return self.is_serving and not self.is_held
+    
+    
+    @dataclass(frozen=True)
+    class Workload:
+        """The StatefulSet and its pods, in the order of their ordinals.
+    
+        Attributes:
+            update_revision: the revision that all pods should run. It is empty until Kubernetes has
+                processed the latest change.
+            claim_sizes: the size of each volume claim template, by name.
+            existing_claim: the claim that is the data volume in place of a template, if any.
+        """
+    
+        name: str
+        uid: str
+        replicas: int
+        is_cluster: bool
+        update_revision: str
+        pod_checksum: str
+        claim_sizes: dict[str, str]
+        existing_claim: str
+        pods: tuple[Pod, ...]
+    
+        def pod(self, name: str) -> Pod | None:
+            """Returns the pod with this name, if it exists."""
+            return next((pod for pod in self.pods if pod.name == name), None)
+    
+        def restarts_after(self, pod: Pod) -> Pod | None:
+            """Returns the pod that a rolling update restarts as soon as `pod` is ready."""
+            lower = [other for other in self.pods if other.ordinal < pod.ordinal]
+            return next((other for other in reversed(lower) if other.revision != pod.revision), None)
+    
+    
+    def ordinal_of(set_name: str, name: str) -> int | None:
+        """Returns the ordinal in the name of a pod or node, or None for a foreign name."""
+        prefix, _, number = name.rpartition("-")
+        return int(number) if prefix == set_name and number.isdecimal() else None
+    
+    
+    def read_workload(api: KubernetesApi, name: str) -> Workload | None:
+        """Reads the StatefulSet and its pods. Returns None if the StatefulSet does not exist."""
+        found = api.request("GET", f"statefulsets/{name}")
+        if found is None:
+            return None
+        metadata, spec, status = found["metadata"], found["spec"], found.get("status", {})
+        selector = ",".join(f"{key}={value}" for key, value in spec["selector"]["matchLabels"].items())
+        items = api.request("GET", f"pods?labelSelector={urllib.parse.quote(selector)}")["items"]
+        pods = [
+            _parse_pod(item, ordinal)
+            for item in items
+            if (ordinal := ordinal_of(name, item["metadata"]["name"])) is not None
+        ]
+        template = spec["template"]["spec"]
+        data: Any = next((each for each in template["volumes"] if each["name"] == "data"), {})
+        is_current = status.get("observedGeneration") == metadata["generation"]
+        return Workload(
+            name=name,
+            uid=metadata["uid"],
+            replicas=spec["replicas"],
+            is_cluster=any(port["name"] == "metadata" for port in _server(template)["ports"]),
+            update_revision=status.get("updateRevision", "") if is_current else "",
+            pod_checksum=metadata.get("annotations", {}).get("checksum/pod", ""),
+            claim_sizes={
+                claim["metadata"]["name"]: claim["spec"]["resources"]["requests"]["storage"]
+                for claim in spec.get("volumeClaimTemplates", ())
+            },
+            existing_claim=data.get("persistentVolumeClaim", {}).get("claimName", ""),
+            pods=tuple(sorted(pods, key=lambda pod: pod.ordinal)),
+        )
+    
+    
+    def open_gate(api: KubernetesApi, pod: Pod) -> None:
+        """Lets the pod become ready. The UID keeps the patch from reaching a successor of the pod."""
+        status = {"conditions": [{"type": GATE, "status": "True"}]}
+        patch = {"metadata": {"uid": pod.uid}, "status": status}
+        api.request("PATCH", f"pods/{pod.name}/status", patch)
+    
+    
+    def delete_pod(api: KubernetesApi, pod: Pod) -> None:
+        """Deletes the pod, but never a successor with the same name."""
+        api.request("DELETE", f"pods/{pod.name}", {"preconditions": {"uid": pod.uid}})
+    
+    
+    def _server(pod_spec: dict[str, Any]) -> Any:
+        return next(each for each in pod_spec["containers"] if each["name"] == "rucket")
+    
+    
+    def _parse_pod(item: dict[str, Any], ordinal: int) -> Pod:
+        metadata, spec, status = item["metadata"], item["spec"], item.get("status", {})
+        met = {each["type"] for each in status.get("conditions", ()) if each["status"] == "True"}
+        is_held = {"conditionType": GATE} in spec.get("readinessGates", ()) and GATE not in met
+        is_terminating = "deletionTimestamp" in metadata
+        return Pod(
+            name=metadata["name"],
+            ordinal=ordinal,
+            uid=metadata["uid"],
+            revision=metadata["labels"].get("controller-revision-hash", ""),
+            address=status.get("podIP", ""),
+            scheme=_server(spec)["readinessProbe"]["httpGet"].get("scheme", "HTTP").lower(),
+            machine=spec.get("nodeName", ""),
+            volumes=frozenset(volume["name"] for volume in spec["volumes"]),
+            restart_count=sum(each["restartCount"] for each in status.get("containerStatuses", ())),
+            is_terminating=is_terminating,
+            # When a machine fails, Kubernetes resets only the Ready condition of its pods.
+            is_serving=("ContainersReady" if is_held else "Ready") in met and not is_terminating,
+            is_held=is_held,
+            state=metadata["labels"].get(STATE_LABEL, ""),
+        )
+  reporting.py: |
+    """Writes to the container's log, and records Kubernetes events on the StatefulSet."""
+    
+    from __future__ import annotations
+    
+    import sys
+    import time
+    from typing import TYPE_CHECKING
+    
+    from kubernetes_api import KubernetesError
+    
+    if TYPE_CHECKING:
+        from kubernetes_api import KubernetesApi
+        from workload import Workload
+    
+    REPEAT_S = 30 * 60
+    """Kubernetes deletes events after an hour, so a lasting warning is recorded again."""
+    
+    
+    def log(text: str) -> None:
+        """Writes one line to the log."""
+        print(text, file=sys.stderr, flush=True)
+    
+    
+    class Warnings:
+        """Reports a warning when it begins or changes."""
+    
+        def __init__(self, api: KubernetesApi) -> None:
+            self._api = api
+            self._reported: dict[str, tuple[str, float]] = {}
+    
+        def report(self, workload: Workload, reason: str, message: str) -> None:
+            """Sets the current warning for `reason`. An empty message ends the warning."""
+            previous, reported_at = self._reported.get(reason, ("", 0.0))
+            if message == previous and time.monotonic() - reported_at < REPEAT_S:
+                return
+            self._reported[reason] = (message, time.monotonic())
+            if not message:
+                if previous:
+                    log(f"{reason}: resolved.")
+                return
+            log(f"{reason}: {message}")
+            timestamp = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+            event = {
+                "metadata": {"generateName": f"{workload.name}-guard-"},
+                "involvedObject": {
+                    "apiVersion": "apps/v1",
+                    "kind": "StatefulSet",
+                    "namespace": self._api.namespace,
+                    "name": workload.name,
+                    "uid": workload.uid,
+                },
+                "type": "Warning",
+                "reason": reason,
+                "message": message,
+                "source": {"component": "rucket-guard"},
+                "firstTimestamp": timestamp,
+                "lastTimestamp": timestamp,
+            }
+            try:
+                self._api.request("POST", "events", event)
+            except KubernetesError as error:
+                log(str(error))
+  prepare_pod.py: |
+    """The init container of every pod.
+    
+    It writes the pod's settings. In a cluster, it also adds the node of a new pod to the cluster, and
+    opens the pod's readiness gate unless a rolling update is in progress.
+    
+    During an upgrade, a pod of the previous chart can restart with this script. The script must
+    therefore work without NAMESPACE, ZONES and GUARDED.
+    """
+    
+    from __future__ import annotations
+    
+    import os
+    import re
+    import time
+    from pathlib import Path
+    
+    from admin_api import AdminApi, AdminError
+    from kubernetes_api import ACCOUNT, KubernetesApi, KubernetesError
+    from reporting import log
+    from signing import Credentials
+    from workload import Pod, open_gate, read_workload
+    
     FOUNDER_COUNT = 3
-    LOOK_S = 2
-    API = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+    POLL_S = 2
     ZONE = "topology.kubernetes.io/zone"
     
     
     def main() -> None:
         """Returns once the server can start."""
-        node = os.environ["NODE_NAME"]
-        zone = read_zone(node)
-        location = f"zone={zone},host={node[:64]}" if zone else f"host={node[:64]}"
-        settings = Path("/config/rucket.toml").read_text()
-        if "\nlocation = " not in settings:
-            settings = settings.replace("[cluster]\n", f'[cluster]\nlocation = "{location}"\n', 1)
-            say(f"failure domain: {location}")
-        Path("/etc/rucket/rucket.toml").write_text(settings)
-    
-        release, _, number = os.environ["POD_NAME"].rpartition("-")
-        if int(number) >= FOUNDER_COUNT:
-            join([f"{release}-{each}" for each in range(FOUNDER_COUNT)])
-    
-    
-    def read_zone(node: str) -> str:
-        """The zone of a Kubernetes node; empty if it has none, or the pod may not ask."""
-        if not (API / "token").exists():
-            return ""
-        request = urllib.request.Request(
-            f"https://kubernetes.default.svc/api/v1/nodes/{node}",
-            headers={"Authorization": f"Bearer {(API / 'token').read_text()}"},
-        )
-        trust = ssl.create_default_context(cafile=API / "ca.crt")
-        with urllib.request.urlopen(request, timeout=10, context=trust) as answer:
-            return str(json.load(answer)["metadata"].get("labels", {}).get(ZONE, ""))
+        name, address = os.environ["POD_NAME"], os.environ["POD_IP"]
+        set_name, _, ordinal = name.rpartition("-")
+        api = KubernetesApi(os.environ.get("NAMESPACE", ""))
+        is_cluster = "PODS_URL" in os.environ
+        own_file = Path(f"/config/rucket-{ordinal}.toml")
+        template = (own_file if own_file.exists() else Path("/config/rucket.toml")).read_text()
+        location = read_location(api, os.environ["NODE_NAME"]) if is_cluster else ""
+        Path("/etc/rucket/rucket.toml").write_text(pod_settings(template, address, location))
+        if is_cluster and int(ordinal) >= FOUNDER_COUNT:
+            scheme, _, domain = os.environ["PODS_URL"].removesuffix(":9000").partition("://{}.")
+            root = Credentials(*(os.environ[f"RUCKET_{key.upper()}"] for key in Credentials._fields))
+            founders = [
+                Pod(f"{set_name}-{each}", each, f"{set_name}-{each}.{domain}", scheme)
+                for each in range(FOUNDER_COUNT)
+            ]
+            join(AdminApi(domain, root), founders, name, address)
+        if os.environ.get("GUARDED") == "true":
+            open_gate_outside_rollouts(api, set_name, name)
     
     
-    def join(founders: list[str]) -> None:
-        """Returns once this node belongs to the cluster, or the cluster has yet to begin, with it."""
-        own, address = os.environ["POD_NAME"], os.environ["POD_IP"]
+    def pod_settings(template: str, address: str, location: str) -> str:
+        """Adds the failure domain, and listens on IPv6 if that is the pod's primary address family."""
+        if location and "\nlocation = " not in template:
+            template = template.replace("[cluster]\n", f'[cluster]\nlocation = "{location}"\n', 1)
+            log(f"The failure domain is {location}.")
+        if ":" in address:
+            template = re.sub(r'(?m)^bind = "0\.0\.0\.0:', 'bind = "[::]:', template)
+            template = re.sub(r'(?m)^bind = "0\.0\.0\.0"', 'bind = "::"', template)
+        return template
+    
+    
+    def read_location(api: KubernetesApi, machine: str) -> str:
+        """Returns the failure domain of a Kubernetes node."""
+        zone = ""
+        if os.environ.get("ZONES") != "false" and (ACCOUNT / "token").exists():
+            zone = api.request("GET", f"/api/v1/nodes/{machine}")["metadata"]["labels"].get(ZONE, "")
+        return f"zone={zone},host={machine[:64]}" if zone else f"host={machine[:64]}"
+    
+    
+    def join(admin: AdminApi, founders: list[Pod], name: str, address: str) -> None:
+        """Returns once this node belongs to the cluster, or will be among the nodes that create it."""
         address = f"[{address}]:9002" if ":" in address else f"{address}:9002"
-        is_waiting = False
+        reported = ""
         while True:
-            if all(ask(name, "status").get("term") == 0 for name in founders):
-                say("the cluster begins now, with this node")
+            terms, problem = [], "No quorum exists yet."
+            for pod in founders:
+                try:
+                    terms.append(admin.request(pod, "GET", "/_cluster/status")["term"])
+                    if not terms[-1]:
+                        continue
+                    nodes = admin.request(pod, "GET", "/_cluster/nodes")["nodes"]
+                    if all(node["name"] != name for node in nodes):
+                        admin.request(
+                            pod, "POST", "/_cluster/nodes", {"name": name, "address": address}
+                        )
+                except AdminError as error:
+                    problem = str(error)
+                else:
+                    log("This node belongs to the cluster.")
+                    return
+            if terms == [0] * len(founders):
+                log("This node is one of the nodes that create the cluster.")
                 return
-            for name in founders:
-                nodes = [node["name"] for node in ask(name, "list-nodes").get("nodes", ())]
-                if own in nodes:
-                    say("this node belongs to the cluster")
+            if problem != reported:
+                log(f"Waiting for the cluster. {problem}")
+                reported = problem
+            time.sleep(POLL_S)
+    
+    
+    def open_gate_outside_rollouts(api: KubernetesApi, set_name: str, name: str) -> None:
+        """Opens the gate unless the pod below is the next pod of a rolling update.
+    
+        The first pod is never held, and neither are two neighbours. A cluster with a quorum therefore
+        has a ready pod even while the guard is down.
+        """
+        try:
+            workload = read_workload(api, set_name)
+            if workload is None or (pod := workload.pod(name)) is None or not pod.is_held:
+                return
+            following = workload.restarts_after(pod)
+            if following and following.ordinal == pod.ordinal - 1 and not following.is_held:
+                log(f"This pod becomes ready when the guard finds it OK to stop {following.name}.")
+            else:
+                open_gate(api, pod)
+        except KubernetesError as error:
+            log(f"The guard has to open the readiness gate of this pod. {error}")
+    
+    
+    if __name__ == "__main__":
+        main()  
+  background_check.py: |
+    """Runs a safety check in a thread, because a check examines every blob and can take hours."""
+    
+    from __future__ import annotations
+    
+    import threading
+    import time
+    from typing import TYPE_CHECKING
+    
+    if TYPE_CHECKING:
+        from admin_api import AdminApi, Verdict
+        from workload import Workload
+    
+    VALID_S = 30
+    RETRY_S = 5
+    
+    
+    class BackgroundCheck:
+        """Runs at most one check at a time. A verdict is discarded if a pod has changed meanwhile."""
+    
+        def __init__(self, admin: AdminApi, check: str) -> None:
+            self._admin, self._check = admin, check
+            self._thread: threading.Thread | None = None
+            self._subject: object = None
+            self._verdict: Verdict | None = None
+            self._expires_at = 0.0
+    
+        def poll(self, workload: Workload, name: str) -> Verdict | None:
+            """Returns the verdict for a node, or None while the check is running.
+    
+            A positive verdict is returned only once, so it permits only one action.
+            """
+            if self._thread is not None and self._thread.is_alive():
+                return None
+            pods = [(pod.uid, pod.restart_count, pod.is_serving) for pod in workload.pods]
+            subject, verdict = (name, workload.replicas, pods), self._verdict
+            if verdict is not None and subject == self._subject and time.monotonic() < self._expires_at:
+                if verdict.is_safe:
+                    self._verdict = None
+                return verdict
+            self._subject, self._verdict = subject, None
+            self._thread = threading.Thread(target=self._run, args=(workload, name), daemon=True)
+            self._thread.start()
+            return None
+    
+        def _run(self, workload: Workload, name: str) -> None:
+            started_at = time.monotonic()
+            verdict = self._admin.check(workload.pods, self._check, [name])
+            now = time.monotonic()
+            # The pause after a refusal keeps checks from running more than half of the time.
+            self._expires_at = now + (VALID_S if verdict.is_safe else max(RETRY_S, now - started_at))
+            self._verdict = verdict
+  evictions.py: |
+    """Decides which pods Kubernetes may evict, by labelling them.
+    
+    One PodDisruptionBudget counts only the pods that are labelled `in-sync`. A second budget forbids
+    the eviction of pods without a label. A new pod has no label, so it blocks all evictions until the
+    guard has verified its data, even while the guard is not running.
+    
+    Source: Rook's managed disruption budgets, which follow the health of the data.
+    """
+    
+    from __future__ import annotations
+    
+    from typing import TYPE_CHECKING, Any
+    
+    from admin_api import AdminError, is_in_sync
+    from reporting import log
+    from workload import STATE_LABEL, ordinal_of
+    
+    if TYPE_CHECKING:
+        from admin_api import AdminApi
+        from background_check import BackgroundCheck
+        from kubernetes_api import KubernetesApi
+        from reporting import Warnings
+        from workload import Pod, Workload
+    
+    IN_SYNC = "in-sync"
+    DOWN = "down"
+    """The only broken pod of a cluster. No budget covers it, so it does not block its own drain."""
+    DOWN_S = 60
+    IDLE_POLL_S = 10
+    TOLERANCE_S = 15
+    """A new blob is briefly missing on its last nodes. A verified pod keeps its label for this long."""
+    
+    
+    class Evictions:
+        """Keeps the labels of the pods current."""
+    
+        def __init__(
+            self, api: KubernetesApi, admin: AdminApi, check: BackgroundCheck, warnings: Warnings
+        ) -> None:
+            self._api, self._admin, self._check, self._warnings = api, admin, check, warnings
+            self._nodes: dict[str, dict[str, Any]] = {}
+            self._behind_since: dict[str, float] = {}
+            self._idle_until = 0.0
+    
+        def reconcile(self, workload: Workload, now: float) -> None:
+            """Updates the labels once."""
+            # A scale-down must block evictions at once, also if the cluster is slow to respond.
+            was_blocked = bool(self._block_for_nodes_without_pods(workload))
+            is_idle = all(pod.state == IN_SYNC and pod.is_serving for pod in workload.pods)
+            if is_idle and not (was_blocked or self._behind_since) and now < self._idle_until:
+                return
+            self._idle_until, problem = now + IDLE_POLL_S, ""
+            try:
+                self._nodes = self._admin.nodes(workload.pods)
+            except AdminError as error:
+                problem = f"The state of the cluster is unknown. {error}"
+            stranded = self._block_for_nodes_without_pods(workload)
+            self._warnings.report(workload, "NodesWithoutPods", stranded)
+            if was_blocked or stranded:
+                return
+            self._warn_about_shared_machine(workload)
+            synced = [pod for pod in workload.pods if not problem and self._is_in_sync(pod)]
+            self._behind_since = {
+                pod.uid: self._behind_since.get(pod.uid, now)
+                for pod in workload.pods
+                if pod not in synced
+            }
+            verified = [
+                pod
+                for pod in workload.pods
+                if pod.state == IN_SYNC
+                and pod.is_serving
+                and now - self._behind_since.get(pod.uid, now) < TOLERANCE_S
+            ]
+            for pod in workload.pods:
+                if pod not in verified:
+                    is_down = not pod.is_serving and now - self._behind_since[pod.uid] >= DOWN_S
+                    self._label(pod, DOWN if is_down and len(verified) >= workload.replicas - 1 else "")
+            behind = [pod.name for pod in workload.pods if pod not in (*verified, *synced)]
+            if behind and not problem:
+                problem = f"These pods are down or are still being refilled: {', '.join(behind)}."
+            if candidates := [pod for pod in synced if pod not in verified]:
+                # The backlog is a node's own report. The check confirms it from the stored blobs.
+                peer = (verified or candidates)[0]
+                verdict = self._check.poll(workload, peer.name)
+                if verdict is None:
                     return
-                if nodes and ask(name, "add-node", f"{own}={address}"):
-                    say(f"the cluster has added this node, at {address}")
-                    return
-            if not is_waiting:
-                say(f"waiting for a quorum of the cluster of {', '.join(founders)}")
-                is_waiting = True
-            time.sleep(LOOK_S)
+                if verdict.is_safe:
+                    for pod in candidates:
+                        self._label(pod, IN_SYNC)
+                problem = problem or verdict.reason
+            self._warnings.report(workload, "EvictionsBlocked", problem)
+    
+        def _is_in_sync(self, pod: Pod) -> bool:
+            node = self._nodes.get(pod.name)
+            return bool(pod.is_serving and node and node["state"] == "member" and is_in_sync(node))
+    
+        def _block_for_nodes_without_pods(self, workload: Workload) -> str:
+            """Returns a warning if the cluster has nodes for which the StatefulSet runs no pod."""
+            ordinals = [ordinal_of(workload.name, name) or 0 for name in self._nodes]
+            stranded = sorted(ordinal for ordinal in ordinals if ordinal >= workload.replicas)
+            message = ""
+            if stranded:
+                for pod in workload.pods:
+                    self._label(pod, "")
+                names = ", ".join(f"{workload.name}-{ordinal}" for ordinal in stranded)
+                message = (
+                    f"The StatefulSet was scaled down, but {names} did not leave the cluster. All "
+                    f"evictions are blocked. Run `kubectl -n {self._api.namespace} scale "
+                    f"statefulset/{workload.name} --replicas={stranded[-1] + 1}`, and then lower "
+                    "replicaCount with Helm, which drains the nodes first."
+                )
+            return message
+    
+        def _warn_about_shared_machine(self, workload: Workload) -> None:
+            voters = [n for n, node in self._nodes.items() if node["role"] in {"leader", "follower"}]
+            machines = [pod.machine for pod in workload.pods if pod.name in voters]
+            crowded = [each for each in machines if 2 * machines.count(each) > max(len(voters), 3)]
+            message = ""
+            if crowded:
+                message = (
+                    f"A majority of the Raft voters runs on {crowded[0]}, so the cluster does not "
+                    "survive the loss of that machine. Add machines and move a pod."
+                )
+            self._warnings.report(workload, "VotersShareMachine", message)
+    
+        def _label(self, pod: Pod, state: str) -> None:
+            if pod.state != state:
+                patch = {"metadata": {"uid": pod.uid, "labels": {STATE_LABEL: state or None}}}
+                self._api.request("PATCH", f"pods/{pod.name}", patch)
+                log(f"Pod {pod.name} is {state or 'unverified'}.")
+  rollouts.py: |
+    """Paces the rolling updates of the StatefulSet with `ok-to-stop`.
+    
+    Kubernetes restarts the next pod as soon as the previous pod is ready. The guard therefore keeps the
+    readiness gate of the previous pod closed until the next pod can stop. Unlike a partition or the
+    OnDelete strategy, this keeps `helm --wait` and `kubectl rollout status` working.
+    
+    Source: Strimzi's roller, which checks the availability of partitions before each restart.
+    """
+    
+    from __future__ import annotations
+    
+    from typing import TYPE_CHECKING
+    
+    from reporting import log
+    from workload import delete_pod, open_gate
+    
+    if TYPE_CHECKING:
+        from background_check import BackgroundCheck
+        from kubernetes_api import KubernetesApi
+        from reporting import Warnings
+        from workload import Pod, Workload
+    
+    STUCK_S = 30
     
     
-    def ask(pod: str, *command: str) -> dict[str, Any]:
-        """What `rucket cluster` says of a pod; empty if that fails."""
-        url = os.environ["PODS_URL"].format(pod)
-        line = ["rucket", "cluster", *command, "-e", url, "-f", "json"]
-        done = subprocess.run(line, capture_output=True, text=True, check=False)
-        return dict(json.loads(done.stdout)) if done.returncode == 0 else {}
+    class Rollouts:
+        """Lets a rolling update continue when that is safe.
+    
+        Args:
+            check: runs `ok-to-stop`. None lets every restart proceed.
+        """
+    
+        def __init__(
+            self, api: KubernetesApi, check: BackgroundCheck | None, warnings: Warnings
+        ) -> None:
+            self._api, self._check, self._warnings = api, check, warnings
+            self._stuck_since: dict[str, float] = {}
+            self._down_since: dict[str, float] = {}
+    
+        def reconcile(self, workload: Workload, now: float) -> None:
+            """Takes the next step of a rolling update, if there is one."""
+            if not workload.update_revision:
+                return
+            waiting = []
+            for pod in [pod for pod in workload.pods if pod.is_held and not pod.is_terminating]:
+                following = workload.restarts_after(pod)
+                if following is None or pod.revision != workload.update_revision:
+                    open_gate(self._api, pod)
+                else:
+                    waiting.append((pod, following))
+            incomplete = [pod for pod in workload.pods if workload.claim_sizes.keys() - pod.volumes]
+            if incomplete:
+                self._add_volumes(workload, incomplete[0], now)
+            elif waiting:
+                pod, following = waiting[-1]
+                if pod.is_serving and self._may_stop(workload, following, now):
+                    open_gate(self._api, pod)
+            else:
+                self._down_since = {}
+                self._warnings.report(workload, "RolloutWaiting", "")
+            self._replace_stuck_pod(workload, now)
+    
+        def _may_stop(self, workload: Workload, pod: Pod, now: float) -> bool:
+            """A pod that stays down may always restart, because the update may repair it."""
+            self._down_since = {} if pod.is_serving else {pod.uid: self._down_since.get(pod.uid, now)}
+            if self._check is None or now - self._down_since.get(pod.uid, now) >= STUCK_S:
+                return True
+            verdict = self._check.poll(workload, pod.name)
+            if verdict is None:
+                return False
+            if verdict.is_safe:
+                log(f"It is OK to stop {pod.name}.")
+            message = "" if verdict.is_safe else f"It is not OK to stop {pod.name}. {verdict.reason}"
+            self._warnings.report(workload, "RolloutWaiting", message)
+            return verdict.is_safe
+    
+        def _add_volumes(self, workload: Workload, pod: Pod, now: float) -> None:
+            """Replaces the lowest pod that lacks a volume.
+    
+            Kubernetes cannot add a volume to a pod, and it processes no higher ordinal after that
+            failure. The pods must therefore be replaced in ascending order.
+            """
+            serving = [each for each in workload.pods if each.ordinal < pod.ordinal and each.is_serving]
+            is_next = len(serving) == pod.ordinal and not pod.is_terminating
+            if is_next and self._may_stop(workload, pod, now):
+                log(f"Deleting pod {pod.name}, so that it starts with its new volumes.")
+                delete_pod(self._api, pod)
+    
+        def _replace_stuck_pod(self, workload: Workload, now: float) -> None:
+            """Deletes the next pod of an update if it is broken and Kubernetes does not delete it.
+    
+            Kubernetes 1.35.0 to 1.35.3 has this fault: kubernetes/kubernetes#137409.
+            """
+            pods = [pod for pod in workload.pods if pod.ordinal < workload.replicas]
+            while pods and pods[-1].is_ready and pods[-1].revision == workload.update_revision:
+                pods.pop()
+            stuck = [
+                pod
+                for pod in pods[-1:]
+                if pod.revision != workload.update_revision
+                and not (pod.is_serving or pod.is_terminating)
+                and workload.claim_sizes.keys() <= pod.volumes
+            ]
+            self._stuck_since = {pod.uid: self._stuck_since.get(pod.uid, now) for pod in stuck}
+            for pod in stuck:
+                if now - self._stuck_since[pod.uid] >= STUCK_S:
+                    log(f"Deleting pod {pod.name}, which is broken and runs an outdated revision.")
+                    delete_pod(self._api, pod)
+  guard.py: |
+    """The guard: a controller that keeps evictions and rolling updates from endangering data.
+    
+    The guard is stateless and serves no requests. While it is down, the cluster keeps serving, a
+    rolling update pauses, and at most the evictions that were already allowed can take place.
+    """
+    
+    from __future__ import annotations
+    
+    import os
+    import signal
+    import sys
+    import time
+    
+    from admin_api import OK_TO_STOP, SAFE_TO_DESTROY, AdminApi
+    from background_check import BackgroundCheck
+    from evictions import Evictions
+    from kubernetes_api import KubernetesApi, KubernetesError
+    from reporting import Warnings, log
+    from rollouts import Rollouts
+    from workload import read_workload
+    
+    POLL_S = 2
     
     
-    def say(text: str) -> None:
-        """For the log of the pod."""
-        print(text, file=sys.stderr, flush=True)
+    def main() -> None:
+        """Reconciles until the pod is stopped."""
+        signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
+        api, admin = KubernetesApi(os.environ["NAMESPACE"]), AdminApi(os.environ["PODS_DOMAIN"])
+        name, warnings = os.environ["NAME"], Warnings(api)
+        is_forced = os.environ["ALLOW_UNREADY_PODS"] == "true"
+        controllers = (
+            Evictions(api, admin, BackgroundCheck(admin, SAFE_TO_DESTROY), warnings),
+            Rollouts(api, None if is_forced else BackgroundCheck(admin, OK_TO_STOP), warnings),
+        )
+        log(f"Guarding StatefulSet {name}.")
+        while True:
+            try:
+                if workload := read_workload(api, name):
+                    for controller in controllers:
+                        controller.reconcile(workload, time.monotonic())
+            except KubernetesError as error:
+                log(str(error))
+            time.sleep(POLL_S)
     
     
     if __name__ == "__main__":
         main()
-    
 
 ---
 # Source: rucket/templates/serviceaccount.yaml
@@ -176,11 +1102,11 @@ kind: ClusterRole
 metadata:
   name: default-rucket-zones
   labels:
-    helm.sh/chart: rucket-0.2.0
-    app.kubernetes.io/name: rucket
     app.kubernetes.io/instance: rucket
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: rucket
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: rucket-0.2.0
 rules:
   - {apiGroups: [""], resources: [nodes], verbs: [get]}
 ---
@@ -190,14 +1116,78 @@ kind: ClusterRoleBinding
 metadata:
   name: default-rucket-zones
   labels:
-    helm.sh/chart: rucket-0.2.0
-    app.kubernetes.io/name: rucket
     app.kubernetes.io/instance: rucket
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: rucket
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: rucket-0.2.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: default-rucket-zones}
 subjects:
-  - {kind: ServiceAccount, name: rucket, namespace: default}
+  - {kind: ServiceAccount, name: "rucket", namespace: "default"}
+---
+# Source: rucket/templates/guard.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: rucket-guard
+  labels:
+    app.kubernetes.io/instance: rucket
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: rucket
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: rucket-0.2.0
+rules:
+  - {apiGroups: [apps], resources: [statefulsets], resourceNames: ["rucket"], verbs: [get]}
+  - {apiGroups: [""], resources: [pods], verbs: [list]}
+  - {apiGroups: [""], resources: [pods, pods/status], verbs: [patch, delete], resourceNames: ["rucket-0","rucket-1","rucket-2","rucket-3","rucket-4","rucket-5","rucket-6","rucket-7","rucket-8","rucket-9","rucket-10","rucket-11","rucket-12","rucket-13","rucket-14","rucket-15","rucket-16","rucket-17","rucket-18","rucket-19","rucket-20","rucket-21","rucket-22","rucket-23","rucket-24","rucket-25","rucket-26","rucket-27","rucket-28","rucket-29","rucket-30","rucket-31","rucket-32","rucket-33","rucket-34","rucket-35","rucket-36","rucket-37","rucket-38","rucket-39","rucket-40","rucket-41","rucket-42","rucket-43","rucket-44","rucket-45","rucket-46","rucket-47","rucket-48","rucket-49","rucket-50","rucket-51","rucket-52","rucket-53","rucket-54","rucket-55","rucket-56","rucket-57","rucket-58","rucket-59","rucket-60","rucket-61","rucket-62","rucket-63","rucket-64","rucket-65","rucket-66","rucket-67","rucket-68","rucket-69","rucket-70","rucket-71","rucket-72","rucket-73","rucket-74","rucket-75","rucket-76","rucket-77","rucket-78","rucket-79","rucket-80","rucket-81","rucket-82","rucket-83","rucket-84","rucket-85","rucket-86","rucket-87","rucket-88","rucket-89","rucket-90","rucket-91","rucket-92","rucket-93","rucket-94","rucket-95","rucket-96","rucket-97","rucket-98","rucket-99"]}
+  - {apiGroups: [""], resources: [events], verbs: [create]}
+---
+# Source: rucket/templates/serviceaccount.yaml
+# The init container opens the readiness gate of its pod, so that the pod does not depend on the guard.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: rucket-prepare
+  labels:
+    app.kubernetes.io/instance: rucket
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: rucket
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: rucket-0.2.0
+rules:
+  - {apiGroups: [apps], resources: [statefulsets], resourceNames: ["rucket"], verbs: [get]}
+  - {apiGroups: [""], resources: [pods], verbs: [list]}
+  - {apiGroups: [""], resources: [pods/status], verbs: [patch], resourceNames: ["rucket-0","rucket-1","rucket-2","rucket-3","rucket-4","rucket-5","rucket-6","rucket-7","rucket-8","rucket-9","rucket-10","rucket-11","rucket-12","rucket-13","rucket-14","rucket-15","rucket-16","rucket-17","rucket-18","rucket-19","rucket-20","rucket-21","rucket-22","rucket-23","rucket-24","rucket-25","rucket-26","rucket-27","rucket-28","rucket-29","rucket-30","rucket-31","rucket-32","rucket-33","rucket-34","rucket-35","rucket-36","rucket-37","rucket-38","rucket-39","rucket-40","rucket-41","rucket-42","rucket-43","rucket-44","rucket-45","rucket-46","rucket-47","rucket-48","rucket-49","rucket-50","rucket-51","rucket-52","rucket-53","rucket-54","rucket-55","rucket-56","rucket-57","rucket-58","rucket-59","rucket-60","rucket-61","rucket-62","rucket-63","rucket-64","rucket-65","rucket-66","rucket-67","rucket-68","rucket-69","rucket-70","rucket-71","rucket-72","rucket-73","rucket-74","rucket-75","rucket-76","rucket-77","rucket-78","rucket-79","rucket-80","rucket-81","rucket-82","rucket-83","rucket-84","rucket-85","rucket-86","rucket-87","rucket-88","rucket-89","rucket-90","rucket-91","rucket-92","rucket-93","rucket-94","rucket-95","rucket-96","rucket-97","rucket-98","rucket-99"]}
+---
+# Source: rucket/templates/guard.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: rucket-guard
+  labels:
+    app.kubernetes.io/instance: rucket
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: rucket
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: rucket-0.2.0
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: rucket-guard}
+subjects: [{kind: ServiceAccount, name: rucket-guard, namespace: "default"}]
+
+---
+# Source: rucket/templates/serviceaccount.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: rucket-prepare
+  labels:
+    app.kubernetes.io/instance: rucket
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: rucket
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: rucket-0.2.0
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: rucket-prepare}
+subjects:
+  - {kind: ServiceAccount, name: "rucket", namespace: "default"}
 
 ---
 # Source: rucket/templates/service.yaml
@@ -205,18 +1195,18 @@ subjects:
 apiVersion: v1
 kind: Service
 metadata:
-  name: rucket
+  name: "rucket"
   labels:
-    helm.sh/chart: rucket-0.2.0
-    app.kubernetes.io/name: rucket
     app.kubernetes.io/instance: rucket
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: rucket
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: rucket-0.2.0
 spec:
   type: ClusterIP
   selector:
-    app.kubernetes.io/name: rucket
-    app.kubernetes.io/instance: rucket
+    app.kubernetes.io/name: "rucket"
+    app.kubernetes.io/instance: "rucket"
   ports:
     - name: s3
       port: 80
@@ -229,18 +1219,18 @@ kind: Service
 metadata:
   name: rucket-headless
   labels:
-    helm.sh/chart: rucket-0.2.0
-    app.kubernetes.io/name: rucket
-    app.kubernetes.io/instance: rucket
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: nodes
+    app.kubernetes.io/instance: rucket
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: rucket
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: rucket-0.2.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
-    app.kubernetes.io/name: rucket
-    app.kubernetes.io/instance: rucket
+    app.kubernetes.io/name: "rucket"
+    app.kubernetes.io/instance: "rucket"
   ports:
     - {name: s3, port: 9000}
     - {name: metrics, port: 9001}
@@ -248,19 +1238,105 @@ spec:
     - {name: objects, port: 9003}
 
 ---
+# Source: rucket/templates/guard.yaml
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: rucket-guard
+  labels:
+    app.kubernetes.io/instance: rucket
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: rucket
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: rucket-0.2.0
+spec:
+  replicas: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: "rucket-guard"
+      app.kubernetes.io/instance: "rucket"
+      app.kubernetes.io/component: guard
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/component: guard
+        app.kubernetes.io/instance: rucket
+        app.kubernetes.io/name: rucket-guard
+      annotations:
+        checksum/scripts: 1be49cfb04cf7adee983263d20683090da7d002d208b01e2a0968f56cda0a992
+        checksum/credentials: f1cb6875583384f518539b2eef47afb6d8775c0458e1e00e70d79a4a9415438d
+    spec:
+      serviceAccountName: "rucket-guard"
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 10001
+        runAsNonRoot: true
+        runAsUser: 10001
+        seccompProfile:
+          type: RuntimeDefault
+      tolerations:
+        - effect: NoExecute
+          key: node.kubernetes.io/unreachable
+          operator: Exists
+          tolerationSeconds: 20
+        - effect: NoExecute
+          key: node.kubernetes.io/not-ready
+          operator: Exists
+          tolerationSeconds: 20
+      containers:
+        - name: guard
+          image: rucket:0.2.0
+          imagePullPolicy: IfNotPresent
+          command: ["python3","/scripts/guard.py"]
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
+          env:
+            - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            - {name: NAME, value: "rucket"}
+            - {name: PODS_DOMAIN, value: "rucket-headless.default.svc.cluster.local"}
+            - {name: ALLOW_UNREADY_PODS, value: "false"}
+          volumeMounts:
+            - {name: scripts, mountPath: /scripts}
+            - {name: kubernetes, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+            - {name: credentials, mountPath: /secrets/credentials}
+      volumes:
+        - {name: scripts, configMap: {name: "rucket"}}
+        -
+          name: kubernetes
+          projected:
+            defaultMode: 0440
+            sources:
+              - serviceAccountToken: {path: token, expirationSeconds: 3600}
+              - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
+        -
+          name: credentials
+          secret:
+            secretName: "rucket"
+            optional: true
+            items: [{key: access_key, path: access_key}, {key: secret_key, path: secret_key}]
+---
 # Source: rucket/templates/statefulset.yaml
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: rucket
+  name: "rucket"
   labels:
-    helm.sh/chart: rucket-0.2.0
-    app.kubernetes.io/name: rucket
     app.kubernetes.io/instance: rucket
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: rucket
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: rucket-0.2.0
   annotations:
-    checksum/pod: 84c4f5c18c23fc9eac0c62be3da849ea5b7ec1354a6821e078e50ca53a4c6c5c
+    checksum/pod: f2b77659d628e206d64709644e86d18e5bbd9b1ccc5c6259674d4e9c41b0c8de
+    rucket/drains-on-rollback: "true"
 spec:
   replicas: 3
   serviceName: rucket-headless
@@ -268,18 +1344,19 @@ spec:
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector:
     matchLabels:
-      app.kubernetes.io/name: rucket
-      app.kubernetes.io/instance: rucket
+      app.kubernetes.io/name: "rucket"
+      app.kubernetes.io/instance: "rucket"
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: rucket
         app.kubernetes.io/instance: rucket
+        app.kubernetes.io/name: rucket
       annotations:
         checksum/settings: de46c1ffe064ba8173a273a2922f09d5e4e8ccf04dc82c1d9cc7cb6f218de84c
         checksum/credentials: e0da8a1bc4a0eef9773284a300677fe950526fea159b3c12d2e141ee23f16917
+        kubectl.kubernetes.io/default-container: rucket
     spec:
-      serviceAccountName: rucket
+      serviceAccountName: "rucket"
       automountServiceAccountToken: false
       enableServiceLinks: false
       terminationGracePeriodSeconds: 30
@@ -291,21 +1368,35 @@ spec:
         runAsUser: 10001
         seccompProfile:
           type: RuntimeDefault
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - podAffinityTerm:
+              labelSelector:
+                matchExpressions:
+                - key: statefulset.kubernetes.io/pod-name
+                  operator: Exists
+                matchLabels:
+                  app.kubernetes.io/instance: rucket
+                  app.kubernetes.io/name: rucket
+              topologyKey: kubernetes.io/hostname
+            weight: 100
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels:
-              app.kubernetes.io/name: rucket
-              app.kubernetes.io/instance: rucket
+              app.kubernetes.io/name: "rucket"
+              app.kubernetes.io/instance: "rucket"
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels:
-              app.kubernetes.io/name: rucket
-              app.kubernetes.io/instance: rucket
+              app.kubernetes.io/name: "rucket"
+              app.kubernetes.io/instance: "rucket"
+      readinessGates: [{conditionType: rucket/rollout-may-continue}]
       initContainers:
         - name: prepare
           image: rucket:0.2.0
@@ -321,16 +1412,18 @@ spec:
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: PODS_URL, value: "http://{}.rucket-headless.default.svc.cluster.local:9000"}
             - name: RUCKET_ACCESS_KEY
-              valueFrom: {secretKeyRef: {name: rucket, key: access_key}}
+              valueFrom: {secretKeyRef: {name: "rucket", key: access_key}}
             - name: RUCKET_SECRET_KEY
-              valueFrom: {secretKeyRef: {name: rucket, key: secret_key}}
+              valueFrom: {secretKeyRef: {name: "rucket", key: secret_key}}
+            - {name: ZONES, value: "true"}
+            - {name: GUARDED, value: "true"}
           volumeMounts:
             - {name: config, mountPath: /config}
             - {name: settings, mountPath: /etc/rucket}
-            - {name: tmp, mountPath: /tmp}
             - {name: kubernetes, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
       containers:
         - name: rucket
@@ -345,11 +1438,11 @@ spec:
             readOnlyRootFilesystem: true
           env:
             - name: RUCKET__AUTH__ACCESS_KEY
-              valueFrom: {secretKeyRef: {name: rucket, key: access_key}}
+              valueFrom: {secretKeyRef: {name: "rucket", key: access_key}}
             - name: RUCKET__AUTH__SECRET_KEY
-              valueFrom: {secretKeyRef: {name: rucket, key: secret_key}}
+              valueFrom: {secretKeyRef: {name: "rucket", key: secret_key}}
             - name: RUCKET__CLUSTER__SECRET
-              valueFrom: {secretKeyRef: {name: rucket, key: cluster_secret}}
+              valueFrom: {secretKeyRef: {name: "rucket", key: cluster_secret}}
           ports:
             - {name: s3, containerPort: 9000}
             - {name: metrics, containerPort: 9001}
@@ -377,7 +1470,7 @@ spec:
             - {name: tmp, mountPath: /tmp}
       volumes:
         - {name: tmp, emptyDir: {}}
-        - {name: config, configMap: {name: rucket}}
+        - {name: config, configMap: {name: "rucket"}}
         - {name: settings, emptyDir: {}}
         -
           name: kubernetes
@@ -390,11 +1483,11 @@ spec:
     - apiVersion: v1
       kind: PersistentVolumeClaim
       metadata:
-        name: data
+        name: "data"
         labels:
-          app.kubernetes.io/name: rucket
-          app.kubernetes.io/instance: rucket
+          app.kubernetes.io/name: "rucket"
+          app.kubernetes.io/instance: "rucket"
       spec:
         accessModes:
           - ReadWriteOnce
-        resources: {requests: {storage: 100Gi}}
+        resources: {requests: {storage: "100Gi"}}

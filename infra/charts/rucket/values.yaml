@@ -1,5 +1,10 @@
 # Each value is described here; values.schema.json refuses misspelt ones.
 
+# For a parent chart with `condition: rucket.enabled`. This chart does not read the value itself.
+enabled: true
+# Shared with a parent chart. This chart reads only `global.imagePullSecrets`.
+global: {}
+
 # 1 is a single server, 3 and more are a cluster. Objects are moved before pods go.
 replicaCount: 3
 
@@ -13,6 +18,7 @@ imagePullSecrets: []
 nameOverride: ""
 fullnameOverride: ""
 clusterDomain: cluster.local
+commonLabels: {} # for all objects and pods, except volume claims and extraObjects
 
 # Credentials of the root user, and what nodes know each other by. What is left out is generated at the
 # first install and kept in the Secret, also when the release is uninstalled. Tools that render the chart
@@ -32,6 +38,10 @@ settings: {}
 #  cluster: {placement: zone-aware}
 #  server: {workers: 4}
 
+# Sections that override `settings` for one pod, by its ordinal. A change restarts all pods, one at a time.
+nodeSettings: {}
+#  "2": {cluster: {weight: 2}}
+
 # Environment variables: settings that are secrets, such as RUCKET__STORAGE__ENCRYPTION__MASTER_KEY
 extraEnv: []
 extraEnvFrom: []
@@ -39,6 +49,11 @@ extraEnvFrom: []
 # Files that settings name, such as a `ca_file`, in the pods of the store
 extraVolumes: []
 extraVolumeMounts: []
+
+# More containers in the pods of the store, and more objects in the release. They are rendered as templates.
+sidecars: []
+extraInitContainers: []
+extraObjects: []
 
 # Backups of the whole store by schedule: docs/operations/backup.md. Other keys of [backup] go into `settings`.
 backup:
@@ -67,6 +82,11 @@ persistence:
   accessModes: [ReadWriteOnce]
   whenDeleted: Retain # or Delete: what `helm uninstall` does with the volumes, and with a generated Secret
   annotations: {}
+  existingClaim: "" # the data volume of a single server, in place of a new claim
+  # More volumes for each pod, which store blobs: docs/operations/devices.md
+  devices: []
+  #  - {name: disk1, size: 2Ti, storageClass: hdd, weight: 1, storageClasses: [STANDARD_IA], draining: false}
+  weight: 1 # the data volume's share of new blobs if there are devices; 0 keeps it for metadata
 
 # The zone and the name of the Kubernetes node become the pod's failure domain (cluster.location). Reading
 # the zone takes a ClusterRole that may get nodes; with `false` only the name is used.
@@ -111,6 +131,7 @@ metrics:
   prometheusRule:
     enabled: false # the alerts of docs/operations/monitoring.md; one release is enough for all
     labels: {}
+    runbookBaseUrl: "" # the URL of the repository's files; turns the runbook of each alert into a link
   dashboards:
     enabled: false # for Grafana, in a ConfigMap that its sidecar finds; one release is enough for all
     labels: {grafana_dashboard: "1"}
@@ -125,9 +146,15 @@ resources: {}
 #  requests: {cpu: "1", memory: 1Gi}
 #  limits: {memory: 4Gi}
 
-# An upgrade that restarts pods is refused while another pod isn't ready; `true` lets it go on, as when the
-# upgrade is what mends that pod. The cluster may be without a quorum meanwhile.
+# An upgrade restarts a pod only if the cluster can do without it. `true` skips these checks, for an upgrade that
+# repairs a broken pod. The cluster may lose its quorum during such an upgrade.
 allowUnreadyPods: false
+
+# The controller that blocks evictions while a pod lacks data, and paces rolling updates with `ok-to-stop`.
+# Without the guard, Kubernetes considers only the readiness of the pods.
+guard:
+  enabled: true
+  resources: {}
 
 podDisruptionBudget:
   enabled: true
@@ -144,10 +171,14 @@ priorityClassName: ""
 nodeSelector: {}
 tolerations: []
 affinity: {}
+# Keeps pods on different machines: soft, hard (a pod stays Pending otherwise) or none.
+# `affinity.podAntiAffinity` replaces this rule.
+podAntiAffinity: soft
 # By default pods are spread over zones and Kubernetes nodes, as evenly as can be.
 topologySpreadConstraints: []
 terminationGracePeriodSeconds: 30
 
+# On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 10001
@@ -165,7 +196,7 @@ startupProbe: {periodSeconds: 5, failureThreshold: 720} # an hour, in which an i
 livenessProbe: {periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
 readinessProbe: {periodSeconds: 5, timeoutSeconds: 6, failureThreshold: 2}
 
-# Jobs that run before an upgrade which takes pods away or enlarges volumes, and `helm test`
+# The jobs that prepare an upgrade or a rollback, and `helm test`
 hooks:
   timeoutSeconds: 86400 # for moving objects; `helm upgrade --timeout` has to be as long
   resources: {}

@@ -184,10 +184,12 @@ def _advice(plan: ReleasePlan, reason: str) -> str:
 
 
 def _troubles(plan: ReleasePlan) -> list[str]:
-    """Why pods aren't ready; nothing where kubectl can't say it."""
+    """Returns why pods are unready or a change is waiting, as far as kubectl can tell."""
+    troubles = []
     with suppress(SubstrateError):
-        return [trouble_of(pod) for pod in plan.pods.all() if not is_ready(pod)]
-    return []
+        troubles += [trouble_of(pod) for pod in plan.pods.all() if not is_ready(pod)]
+        troubles += plan.pods.obstacles()
+    return troubles
 
 
 def _reason(done: subprocess.CompletedProcess[str]) -> str:

@@ -18,6 +18,7 @@ CONTAINER: Final = "rucket"
 """The one of each pod that runs the server."""
 SETTINGS: Final = ("-c", "/etc/rucket/rucket.toml")
 """The option by which the command `rucket` there finds its server and the root user."""
+_POD_NAME_LABEL: Final = "statefulset.kubernetes.io/pod-name"
 _TIMEOUT_S: Final = 90.0
 _LAST_WORDS_LENGTH: Final = 600
 
@@ -72,8 +73,23 @@ class Pods:
 
     def all(self) -> list[dict[str, Any]]:
         """The pods of the StatefulSet, without those of jobs and tests."""
-        selector = f"app.kubernetes.io/instance={self.release},statefulset.kubernetes.io/pod-name"
+        selector = f"app.kubernetes.io/instance={self.release},{_POD_NAME_LABEL}"
         return list(self.get("pods", f"--selector={selector}")["items"])
+
+    def obstacles(self) -> list[str]:
+        """Returns why a hook of the chart failed or waits, and why the guard holds an update."""
+        instance = f"app.kubernetes.io/instance={self.release}"
+        found = []
+        for pod in self.get("pods", f"--selector={instance},app.kubernetes.io/component")["items"]:
+            name, labels = pod["metadata"]["name"], pod["metadata"].get("labels", {})
+            if "app.kubernetes.io/component" not in labels or _POD_NAME_LABEL in labels:
+                continue
+            if pod["status"]["phase"] == "Pending":
+                found.append(trouble_of(pod))
+            elif pod["status"]["phase"] != "Succeeded":
+                log = " ".join(self.kubectl("logs", f"pod/{name}", "--tail=2").split())
+                found.append(f"pod {name} reports: {log[-_LAST_WORDS_LENGTH:]}")
+        return found
 
     def execute(self, pod: str | None, command: Sequence[str]) -> str:
         """Run a command beside a server: in `pod/NAME`, or in a pod that is ready."""

@@ -1,70 +1,106 @@
-"""Runs before an upgrade that asks for larger volumes: a StatefulSet's claims can't be changed.
+"""Prepares a change of the volumes, because the claim templates of a StatefulSet are immutable.
 
-It enlarges the claims themselves, and removes the StatefulSet without its pods. The upgrade makes
-it anew, with the new size, and it takes the pods over.
+The hook enlarges the claims themselves, and deletes the StatefulSet without its pods. Helm then
+creates the StatefulSet with the new templates, and it adopts the pods. No claim is ever deleted or
+made smaller, so a rollback keeps the larger volumes.
 """
 
 from __future__ import annotations
 
-import json
-import os
+import math
 import re
-import ssl
-import sys
-import time
-import urllib.error
-import urllib.request
-from pathlib import Path
-from typing import Any
+from decimal import Decimal
+from typing import TYPE_CHECKING, Any
 
-API = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+from admin_api import AdminError
+from change import RefusedError
+from reporting import log
+from workload import delete_pod, ordinal_of
 
-
-def main() -> int:
-    """0 once it is done."""
-    namespace, name, size = (os.environ[each] for each in ("NAMESPACE", "NAME", "SIZE"))
-    claims = f"/api/v1/namespaces/{namespace}/persistentvolumeclaims"
-    patch = {"spec": {"resources": {"requests": {"storage": size}}}}
-    for found in call("GET", claims)["items"]:
-        claim = found["metadata"]["name"]
-        if re.fullmatch(rf"data-{name}-[0-9]+", claim):
-            call("PATCH", f"{claims}/{claim}", patch)
-            say(f"{claim} is to have {size}")
-    sets = f"/apis/apps/v1/namespaces/{namespace}/statefulsets"
-    call("DELETE", f"{sets}/{name}", {"propagationPolicy": "Orphan"})
-    # Until Kubernetes has let its pods go it is still there, and would refuse the new size.
-    say(f"waiting until StatefulSet {name} is gone")
-    while call("GET", f"{sets}?fieldSelector=metadata.name%3D{name}")["items"]:
-        time.sleep(1)
-    say(f"StatefulSet {name} is made anew by the upgrade; its pods go on")
-    return 0
+if TYPE_CHECKING:
+    from change import Change
+    from workload import Workload
 
 
-def call(method: str, path: str, body: dict[str, Any] | None = None) -> Any:
-    """What the API of Kubernetes answers. Ends this process with its message where it refuses."""
-    request = urllib.request.Request(
-        f"https://kubernetes.default.svc{path}",
-        None if body is None else json.dumps(body).encode(),
-        {
-            "Authorization": f"Bearer {(API / 'token').read_text()}",
-            "Content-Type": "application/merge-patch+json"
-            if method == "PATCH"
-            else "application/json",
-        },
-        method=method,
+def enlarge_volumes(change: Change) -> None:
+    """Returns once Kubernetes accepts the new claim templates.
+
+    Raises:
+        RefusedError: the change would take a volume with data away from a pod.
+    """
+    workload = change.current()
+    _require_same_data_claim(change, workload)
+    before, wanted = (
+        {name: bytes_of(size) for name, size in each.claim_sizes.items()}
+        for each in (workload, change)
     )
-    trust = ssl.create_default_context(cafile=API / "ca.crt")
-    try:
-        with urllib.request.urlopen(request, timeout=30, context=trust) as answer:
-            return json.load(answer)
-    except urllib.error.HTTPError as error:
-        sys.exit(f"{path}: {json.load(error).get('message')}\nThe upgrade stops here.")
+    if before == wanted:
+        return
+    is_adding = bool(wanted.keys() - before.keys() - {"data"})
+    if is_adding and workload.is_cluster and not change.is_guarded:
+        raise RefusedError("Only the guard can add volumes to a cluster. Set guard.enabled=true.")
+    items = change.api.request("GET", "persistentvolumeclaims")["items"]
+    claims = {item["metadata"]["name"]: item for item in items}
+    for volume in sorted(before.keys() - wanted.keys() - {"data"}):
+        _require_drained(change, workload, volume, claims)
+    for volume, size in change.claim_sizes.items():
+        for name, claim in claims.items():
+            if ordinal_of(f"{volume}-{change.name}", name) is not None:
+                _enlarge(change, claim, size)
+    path = f"statefulsets/{change.name}"
+    change.api.request("DELETE", path, {"propagationPolicy": "Orphan"})
+    waiting = f"Waiting until StatefulSet {change.name} has released its pods."
+    change.wait(lambda: waiting if change.api.request("GET", path) else "")
+    if is_adding and not workload.is_cluster:
+        for pod in workload.pods:  # Kubernetes does not replace a pod that lacks a volume.
+            delete_pod(change.api, pod)
 
 
-def say(text: str) -> None:
-    """For the log of the job."""
-    print(text, file=sys.stderr, flush=True)
+def bytes_of(quantity: str) -> int:
+    """Parses a Kubernetes quantity. Kubernetes rewrites sizes, for example 1024Gi as 1Ti."""
+    found = re.fullmatch(r"([0-9.]+(?:e[0-9]+)?)([mkKMGTPE]?)(i?)", quantity)
+    if found is None:
+        raise RefusedError(f"The volume size {quantity!r} is invalid. Write a size such as 100Gi.")
+    number, prefix, is_binary = found.groups()
+    power = -1 if prefix == "m" else " KMGTPE".index(prefix.upper() or " ")
+    return math.ceil(Decimal(number) * Decimal(1024 if is_binary else 1000) ** power)
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+def _require_same_data_claim(change: Change, workload: Workload) -> None:
+    before, wanted = (each.existing_claim or f"data-{change.name}-0" for each in (workload, change))
+    if before != wanted:
+        raise RefusedError(
+            f"The data is on claim {before}, and this change would start the server on {wanted}. "
+            f"Set persistence.existingClaim={before}, or uninstall the release first."
+        )
+
+
+def _require_drained(
+    change: Change, workload: Workload, volume: str, claims: dict[str, Any]
+) -> None:
+    advice = (
+        f"Set draining: true for {volume} in persistence.devices, and wait until "
+        "`rucket admin device list` shows it as drained in every pod."
+    )
+    for ordinal in range(min(workload.replicas, change.replicas)):
+        name = f"{change.name}-{ordinal}"
+        if not claims.get(f"{volume}-{name}", {}).get("spec", {}).get("volumeName"):
+            continue  # The claim was never bound.
+        pod = workload.pod(name)
+        try:
+            found = change.admin.request_any([pod] if pod else [], "GET", "/_admin/v1/devices")
+        except AdminError as error:
+            raise RefusedError(f"Volume {volume} of {name} may hold data. {error}") from error
+        for device in found["devices"]:
+            if device["path"].startswith(f"/devices/{volume}/") and device["state"] != "drained":
+                raise RefusedError(f"Volume {volume} of {name} is not drained. {advice}")
+
+
+def _enlarge(change: Change, claim: dict[str, Any], size: str) -> None:
+    name, requested = claim["metadata"]["name"], claim["spec"]["resources"]["requests"]["storage"]
+    if bytes_of(requested) < bytes_of(size):
+        patch = {"spec": {"resources": {"requests": {"storage": size}}}}
+        change.api.request("PATCH", f"persistentvolumeclaims/{name}", patch)
+        log(f"Claim {name} now requests {size}.")
+    elif bytes_of(requested) > bytes_of(size):
+        log(f"Claim {name} keeps {requested}, because a volume cannot shrink.")

@@ -1,90 +1,118 @@
-"""Runs before the server of each pod of a cluster.
+"""The init container of every pod.
 
-It writes the pod's settings, with its failure domain. A pod that comes later, because there are
-more replicas now, has the cluster add its node; the first three begin a cluster, or find theirs.
+It writes the pod's settings. In a cluster, it also adds the node of a new pod to the cluster, and
+opens the pod's readiness gate unless a rolling update is in progress.
+
+During an upgrade, a pod of the previous chart can restart with this script. The script must
+therefore work without NAMESPACE, ZONES and GUARDED.
 """
 
 from __future__ import annotations
 
-import json
 import os
-import ssl
-import subprocess
-import sys
+import re
 import time
-import urllib.request
 from pathlib import Path
-from typing import Any
+
+from admin_api import AdminApi, AdminError
+from kubernetes_api import ACCOUNT, KubernetesApi, KubernetesError
+from reporting import log
+from signing import Credentials
+from workload import Pod, open_gate, read_workload
 
 FOUNDER_COUNT = 3
-LOOK_S = 2
-API = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+POLL_S = 2
 ZONE = "topology.kubernetes.io/zone"
 
 
 def main() -> None:
     """Returns once the server can start."""
-    node = os.environ["NODE_NAME"]
-    zone = read_zone(node)
-    location = f"zone={zone},host={node[:64]}" if zone else f"host={node[:64]}"
-    settings = Path("/config/rucket.toml").read_text()
-    if "\nlocation = " not in settings:
-        settings = settings.replace("[cluster]\n", f'[cluster]\nlocation = "{location}"\n', 1)
-        say(f"failure domain: {location}")
-    Path("/etc/rucket/rucket.toml").write_text(settings)
-
-    release, _, number = os.environ["POD_NAME"].rpartition("-")
-    if int(number) >= FOUNDER_COUNT:
-        join([f"{release}-{each}" for each in range(FOUNDER_COUNT)])
-
-
-def read_zone(node: str) -> str:
-    """The zone of a Kubernetes node; empty if it has none, or the pod may not ask."""
-    if not (API / "token").exists():
-        return ""
-    request = urllib.request.Request(
-        f"https://kubernetes.default.svc/api/v1/nodes/{node}",
-        headers={"Authorization": f"Bearer {(API / 'token').read_text()}"},
-    )
-    trust = ssl.create_default_context(cafile=API / "ca.crt")
-    with urllib.request.urlopen(request, timeout=10, context=trust) as answer:
-        return str(json.load(answer)["metadata"].get("labels", {}).get(ZONE, ""))
+    name, address = os.environ["POD_NAME"], os.environ["POD_IP"]
+    set_name, _, ordinal = name.rpartition("-")
+    api = KubernetesApi(os.environ.get("NAMESPACE", ""))
+    is_cluster = "PODS_URL" in os.environ
+    own_file = Path(f"/config/rucket-{ordinal}.toml")
+    template = (own_file if own_file.exists() else Path("/config/rucket.toml")).read_text()
+    location = read_location(api, os.environ["NODE_NAME"]) if is_cluster else ""
+    Path("/etc/rucket/rucket.toml").write_text(pod_settings(template, address, location))
+    if is_cluster and int(ordinal) >= FOUNDER_COUNT:
+        scheme, _, domain = os.environ["PODS_URL"].removesuffix(":9000").partition("://{}.")
+        root = Credentials(*(os.environ[f"RUCKET_{key.upper()}"] for key in Credentials._fields))
+        founders = [
+            Pod(f"{set_name}-{each}", each, f"{set_name}-{each}.{domain}", scheme)
+            for each in range(FOUNDER_COUNT)
+        ]
+        join(AdminApi(domain, root), founders, name, address)
+    if os.environ.get("GUARDED") == "true":
+        open_gate_outside_rollouts(api, set_name, name)
 
 
-def join(founders: list[str]) -> None:
-    """Returns once this node belongs to the cluster, or the cluster has yet to begin, with it."""
-    own, address = os.environ["POD_NAME"], os.environ["POD_IP"]
+def pod_settings(template: str, address: str, location: str) -> str:
+    """Adds the failure domain, and listens on IPv6 if that is the pod's primary address family."""
+    if location and "\nlocation = " not in template:
+        template = template.replace("[cluster]\n", f'[cluster]\nlocation = "{location}"\n', 1)
+        log(f"The failure domain is {location}.")
+    if ":" in address:
+        template = re.sub(r'(?m)^bind = "0\.0\.0\.0:', 'bind = "[::]:', template)
+        template = re.sub(r'(?m)^bind = "0\.0\.0\.0"', 'bind = "::"', template)
+    return template
+
+
+def read_location(api: KubernetesApi, machine: str) -> str:
+    """Returns the failure domain of a Kubernetes node."""
+    zone = ""
+    if os.environ.get("ZONES") != "false" and (ACCOUNT / "token").exists():
+        zone = api.request("GET", f"/api/v1/nodes/{machine}")["metadata"]["labels"].get(ZONE, "")
+    return f"zone={zone},host={machine[:64]}" if zone else f"host={machine[:64]}"
+
+
+def join(admin: AdminApi, founders: list[Pod], name: str, address: str) -> None:
+    """Returns once this node belongs to the cluster, or will be among the nodes that create it."""
     address = f"[{address}]:9002" if ":" in address else f"{address}:9002"
-    is_waiting = False
+    reported = ""
     while True:
-        if all(ask(name, "status").get("term") == 0 for name in founders):
-            say("the cluster begins now, with this node")
+        terms, problem = [], "No quorum exists yet."
+        for pod in founders:
+            try:
+                terms.append(admin.request(pod, "GET", "/_cluster/status")["term"])
+                if not terms[-1]:
+                    continue
+                nodes = admin.request(pod, "GET", "/_cluster/nodes")["nodes"]
+                if all(node["name"] != name for node in nodes):
+                    admin.request(
+                        pod, "POST", "/_cluster/nodes", {"name": name, "address": address}
+                    )
+            except AdminError as error:
+                problem = str(error)
+            else:
+                log("This node belongs to the cluster.")
+                return
+        if terms == [0] * len(founders):
+            log("This node is one of the nodes that create the cluster.")
             return
-        for name in founders:
-            nodes = [node["name"] for node in ask(name, "list-nodes").get("nodes", ())]
-            if own in nodes:
-                say("this node belongs to the cluster")
-                return
-            if nodes and ask(name, "add-node", f"{own}={address}"):
-                say(f"the cluster has added this node, at {address}")
-                return
-        if not is_waiting:
-            say(f"waiting for a quorum of the cluster of {', '.join(founders)}")
-            is_waiting = True
-        time.sleep(LOOK_S)
+        if problem != reported:
+            log(f"Waiting for the cluster. {problem}")
+            reported = problem
+        time.sleep(POLL_S)
 
 
-def ask(pod: str, *command: str) -> dict[str, Any]:
-    """What `rucket cluster` says of a pod; empty if that fails."""
-    url = os.environ["PODS_URL"].format(pod)
-    line = ["rucket", "cluster", *command, "-e", url, "-f", "json"]
-    done = subprocess.run(line, capture_output=True, text=True, check=False)
-    return dict(json.loads(done.stdout)) if done.returncode == 0 else {}
+def open_gate_outside_rollouts(api: KubernetesApi, set_name: str, name: str) -> None:
+    """Opens the gate unless the pod below is the next pod of a rolling update.
 
-
-def say(text: str) -> None:
-    """For the log of the pod."""
-    print(text, file=sys.stderr, flush=True)
+    The first pod is never held, and neither are two neighbours. A cluster with a quorum therefore
+    has a ready pod even while the guard is down.
+    """
+    try:
+        workload = read_workload(api, set_name)
+        if workload is None or (pod := workload.pod(name)) is None or not pod.is_held:
+            return
+        following = workload.restarts_after(pod)
+        if following and following.ordinal == pod.ordinal - 1 and not following.is_held:
+            log(f"This pod becomes ready when the guard finds it OK to stop {following.name}.")
+        else:
+            open_gate(api, pod)
+    except KubernetesError as error:
+        log(f"The guard has to open the readiness gate of this pod. {error}")
 
 
 if __name__ == "__main__":

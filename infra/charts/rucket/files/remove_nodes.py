@@ -1,63 +1,99 @@
-"""Runs before an upgrade that takes pods away: has their nodes leave the cluster, and waits.
+"""Drains nodes before a change removes their pods.
 
-A pod can't tell whether it is stopped for good. So the cluster is told first, and moves their
-objects.
+A pod cannot know whether it is stopped for good, so its node must leave the cluster first.
+
+Source: the CockroachDB operator, which decommissions one node at a time before it scales down.
 """
 
 from __future__ import annotations
 
-import json
-import os
-import subprocess
-import sys
-import time
+from typing import TYPE_CHECKING, Any
 
-LOOK_S = 5
+from admin_api import SAFE_TO_DESTROY, AdminError, is_in_sync
+from change import RefusedError
+from reporting import log
+from workload import ordinal_of
+
+if TYPE_CHECKING:
+    from change import Change
+    from workload import Pod
+
+PATIENCE_S = 60
+"""How long the cluster, or a node that has to leave, may be unreachable."""
 
 
-def main() -> int:
-    """0 once no node is left whose number is that of no pod any more."""
-    release, count = os.environ["RELEASE"], int(os.environ["REPLICAS"])
-    said: object = None
-    while True:
-        nodes = json.loads(ask("list-nodes"))["nodes"]
-        found = {node["name"]: node for node in nodes}
-        numbers = [
-            int(number)
-            for name in found
-            for prefix, _, number in [name.rpartition("-")]
-            if prefix == release and number.isdecimal()
-        ]
-        leaving = [f"{release}-{number}" for number in sorted(numbers) if number >= count]
+def remove_nodes(change: Change) -> None:
+    """Returns once no node is left that would lose its pod.
+
+    Raises:
+        RefusedError: the nodes cannot leave safely.
+    """
+    workload = change.current()
+    if workload.is_cluster != (change.replicas > 1):
+        raise RefusedError(
+            f"{change.name} cannot change between a single server and a cluster. Install another "
+            "release, and copy the objects with an S3 client."
+        )
+    if workload.replicas > change.replicas and workload.is_cluster:
+        change.wait(_Drain(change).step)
+        log("No node has to leave the cluster any more.")
+
+
+class _Drain:
+    """Removes one node at a time, beginning with the highest ordinal."""
+
+    def __init__(self, change: Change) -> None:
+        self._change = change
+        self._seen: set[str] = set()
+        self._responded_at = self._reachable_at = change.clock()
+
+    def step(self) -> str:
+        """Returns what the drain is waiting for, or an empty string once it is complete."""
+        change = self._change
+        pods = [pod for pod in change.current().pods if pod.ordinal < change.replicas]
+        try:
+            obstacle = self._advance(pods, change.admin.nodes(pods))
+        except AdminError as error:
+            if change.clock() - self._responded_at > PATIENCE_S:
+                raise RefusedError(f"The nodes cannot be drained. {error}") from error
+            return str(error)
+        self._responded_at = change.clock()
+        return obstacle
+
+    def _advance(self, pods: list[Pod], nodes: dict[str, dict[str, Any]]) -> str:
+        change = self._change
+        ordinals = {name: ordinal_of(change.name, name) or 0 for name in nodes}
+        leaving = sorted(
+            (n for n in nodes if ordinals[n] >= change.replicas), key=ordinals.__getitem__
+        )
+        self._seen.update(leaving)
         if not leaving:
-            say("no node has to leave the cluster any more")
-            return 0
-        # One at a time: others still take what the next one has.
+            if not self._seen:
+                return ""
+            verdict = change.admin.check(pods, SAFE_TO_DESTROY, sorted(self._seen))
+            return "" if verdict.is_safe else f"The pods are not safe to destroy. {verdict.reason}"
+        if down := [name for name in leaving if nodes[name]["role"] == "unreachable"]:
+            if change.clock() - self._reachable_at > PATIENCE_S:
+                self._drop(pods, down)
+            return f"Waiting for {', '.join(down)} to start, because a drain needs the node."
+        self._reachable_at = change.clock()
         last = leaving[-1]
-        if found[last]["state"] == "member":
-            say(ask("remove-node", last, output="text").strip())
-        if said != (said := leaving):
-            say(f"waiting until {last} has left the cluster; to go: {', '.join(leaving)}")
-        time.sleep(LOOK_S)
+        if nodes[last]["state"] == "member":
+            behind = [name for name in nodes if name not in leaving and not is_in_sync(nodes[name])]
+            if behind and len(leaving) < len(self._seen):
+                return f"Waiting for the repair of {', '.join(behind)} before {last} leaves."
+            change.admin.request_any(pods, "DELETE", f"/_cluster/nodes/{last}")
+        return f"waiting until {last} has left the cluster; to go: {', '.join(leaving)}"
 
-
-def ask(*command: str, output: str = "json") -> str:
-    """What `rucket cluster` answers. Ends this process with its message where it is refused."""
-    line = ["rucket", "cluster", *command, "-e", os.environ["URL"], "-f", output]
-    for last in (False, False, True):
-        done = subprocess.run(line, capture_output=True, text=True, check=False)
-        if done.returncode == 0:
-            return done.stdout
-        say(done.stderr.strip())
-        if not last:
-            time.sleep(LOOK_S)
-    sys.exit("The upgrade stops here, and no pod is taken away.")
-
-
-def say(text: str) -> None:
-    """For the log of the job."""
-    print(text, file=sys.stderr, flush=True)
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    def _drop(self, pods: list[Pod], names: list[str]) -> None:
+        """Drops nodes that the cluster does not need, such as those of a failed scale-up."""
+        verdict = self._change.admin.check(pods, SAFE_TO_DESTROY, names, may_estimate=False)
+        if not verdict.is_safe:
+            raise RefusedError(
+                f"{', '.join(names)} cannot be reached, and cannot be dropped safely. "
+                f"{verdict.reason} Start the pods. If their data is lost, run "
+                "`rucket cluster remove-node NODE --force` for each."
+            )
+        for name in names:
+            self._change.admin.request_any(pods, "DELETE", f"/_cluster/nodes/{name}?force=true")
+            log(f"Dropped {name}, which is unreachable and safe to destroy.")

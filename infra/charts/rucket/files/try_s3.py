@@ -5,17 +5,13 @@ Each connection may lead to another node.
 
 from __future__ import annotations
 
-import hashlib
-import hmac
 import os
 import secrets
 import sys
-import time
 import urllib.error
-import urllib.parse
 import urllib.request
 
-EMPTY = hashlib.sha256(b"").hexdigest()
+from signing import Credentials, signed_headers
 
 
 def main() -> int:
@@ -35,41 +31,12 @@ def main() -> int:
 
 
 def request(method: str, path: str, body: bytes = b"") -> bytes:
-    """The answer's body; the request is signed as AWS' Signature Version 4 says."""
-    url = os.environ["URL"]
-    host = urllib.parse.urlsplit(url).netloc.removesuffix(":80" if url[:5] == "http:" else ":443")
-    moment, checksum = (
-        time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()),
-        hashlib.sha256(body).hexdigest(),
-    )
-    scope = f"{moment[:8]}/{os.environ['REGION']}/s3/aws4_request"
-    signed = {"host": host, "x-amz-content-sha256": checksum, "x-amz-date": moment}
-    names = ";".join(signed)
-    lines = [
-        method,
-        path,
-        "",
-        *(f"{name}:{value}" for name, value in signed.items()),
-        "",
-        names,
-        checksum,
-    ]
-    canonical = hashlib.sha256("\n".join(lines).encode()).hexdigest()
-    key = b"AWS4" + os.environ["RUCKET_SECRET_KEY"].encode()
-    for part in scope.split("/"):
-        key = hmac.digest(key, part.encode(), "sha256")
-    text = f"AWS4-HMAC-SHA256\n{moment}\n{scope}\n{canonical}"
-    signature = hmac.digest(key, text.encode(), "sha256").hex()
-    authorization = (
-        f"AWS4-HMAC-SHA256 Credential={os.environ['RUCKET_ACCESS_KEY']}/{scope}, "
-        f"SignedHeaders={names}, Signature={signature}"
-    )
-    headers = {
-        **signed,
-        "authorization": authorization,
-        "content-type": "application/octet-stream",
-    }
-    wanted = urllib.request.Request(url + path, body or None, headers, method=method)
+    """Sends a signed request, and returns the body of the response."""
+    url = os.environ["URL"] + path
+    credentials = Credentials(os.environ["RUCKET_ACCESS_KEY"], os.environ["RUCKET_SECRET_KEY"])
+    headers = signed_headers(method, url, body, credentials, os.environ["REGION"])
+    headers["content-type"] = "application/octet-stream"
+    wanted = urllib.request.Request(url, body or None, headers, method=method)
     try:
         with urllib.request.urlopen(wanted, timeout=60) as answer:
             return bytes(answer.read())

@@ -14,15 +14,41 @@
 {{- end -}}
 
 {{- define "rucket.selector" -}}
-app.kubernetes.io/name: {{ include "rucket.name" . }}
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/name: {{ include "rucket.name" . | quote }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end -}}
+
+{{/* The labels of an object. Takes the root context and further labels, which take precedence. */}}
+{{- define "rucket.labelsWith" -}}
+{{- $root := first . -}}
+{{- $standard := dict
+  "helm.sh/chart" (printf "%s-%s" $root.Chart.Name $root.Chart.Version | replace "+" "_")
+  "app.kubernetes.io/version" $root.Chart.AppVersion
+  "app.kubernetes.io/managed-by" $root.Release.Service -}}
+{{- $selector := include "rucket.selector" $root | fromYaml -}}
+{{- mergeOverwrite (dict) (default dict $root.Values.commonLabels) $standard $selector (default dict (last .)) | toYaml -}}
 {{- end -}}
 
 {{- define "rucket.labels" -}}
-helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
-{{ include "rucket.selector" . }}
-app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
-app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- include "rucket.labelsWith" (list . dict) -}}
+{{- end -}}
+
+{{/* "true" if the guard runs. Values that are reused from an older release have no `guard`. */}}
+{{- define "rucket.isGuarded" -}}
+{{- if and (gt (int .Values.replicaCount) 1) (ne (toString (.Values.guard).enabled) "false") }}true{{ end -}}
+{{- end -}}
+
+{{/* "true" if a live StatefulSet runs a cluster. `kubectl scale` can make its replicas misleading. */}}
+{{- define "rucket.runsCluster" -}}
+{{- range .spec.template.spec.containers }}{{ range .ports }}{{ if eq (toString .name) "metadata" }}true{{ end }}{{ end }}{{ end -}}
+{{- end -}}
+
+{{- define "rucket.imagePullSecrets" -}}
+{{- $secrets := list -}}
+{{- range concat (default list .Values.imagePullSecrets) (default list (.Values.global).imagePullSecrets) -}}
+{{- $secrets = append $secrets (ternary (dict "name" .) . (kindIs "string" .)) -}}
+{{- end -}}
+{{- with $secrets }}{{ uniq . | toYaml }}{{ end -}}
 {{- end -}}
 
 {{- define "rucket.image" -}}
@@ -81,6 +107,16 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- if .Values.geo.regions -}}
 {{- $_ := set $settings "geo" (dict "regions" .Values.geo.regions "bind" "0.0.0.0:9004") -}}
 {{- end -}}
+{{- with .Values.persistence.devices -}}
+{{- $weight := $.Values.persistence.weight -}}
+{{- $devices := list (dict "path" "/data/blobs" "weight" (ternary 1 $weight (kindIs "invalid" $weight))) -}}
+{{- range . -}}
+{{- $device := merge (dict "path" (printf "/devices/%s/rucket" .name)) (pick . "weight" "draining") -}}
+{{- with .storageClasses }}{{ $_ := set $device "storage_classes" . }}{{ end -}}
+{{- $devices = append $devices $device -}}
+{{- end -}}
+{{- $_ := set $settings.storage "devices" $devices -}}
+{{- end -}}
 {{- with .Values.backup }}
 {{- if .target -}}
 {{- $backup := dict "target" .target "interval_s" .interval "keep" .keep -}}
@@ -107,37 +143,51 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- toJson (mergeOverwrite $settings (deepCopy .Values.settings)) -}}
 {{- end -}}
 
+{{/* A settings file. Takes the root context and the sections that one pod overrides. */}}
+{{- define "rucket.settingsFile" -}}
+{{- $root := first . }}
+{{- range $section, $values := mergeOverwrite (include "rucket.settings" $root | fromJson) (deepCopy (last .)) }}
+[{{ $section }}]
+{{- if and (eq $section "cluster") (gt (int $root.Values.replicaCount) 1) }}
+expect_nodes = {{ $root.Values.replicaCount }}
+{{- end }}
+{{- range $key, $value := $values }}
+{{ $key }} = {{ include "rucket.toml" $value }}
+{{- end }}
+{{ end }}
+{{- end -}}
+
 {{/* Root credentials and shared secrets, as settings of the server. */}}
 {{- define "rucket.secretSettings" -}}
 {{- $secret := include "rucket.secret" . -}}
 - name: RUCKET__AUTH__ACCESS_KEY
-  valueFrom: {secretKeyRef: {name: {{ $secret }}, key: access_key}}
+  valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: access_key}}
 - name: RUCKET__AUTH__SECRET_KEY
-  valueFrom: {secretKeyRef: {name: {{ $secret }}, key: secret_key}}
+  valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: secret_key}}
 {{- if gt (int .Values.replicaCount) 1 }}
 - name: RUCKET__CLUSTER__SECRET
-  valueFrom: {secretKeyRef: {name: {{ $secret }}, key: cluster_secret}}
+  valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: cluster_secret}}
 {{- end }}
 {{- if .Values.geo.regions }}
 - name: RUCKET__GEO__SECRET
-  valueFrom: {secretKeyRef: {name: {{ $secret }}, key: region_secret}}
+  valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: region_secret}}
 {{- end }}
 {{- if hasPrefix "s3://" (default "" (.Values.backup).target) }}
 {{- $backup := required "backup.existingSecret is missing: it has access_key and secret_key of a user of backup.url" .Values.backup.existingSecret }}
 - name: RUCKET__BACKUP__ACCESS_KEY
-  valueFrom: {secretKeyRef: {name: {{ $backup }}, key: access_key}}
+  valueFrom: {secretKeyRef: {name: {{ quote $backup }}, key: access_key}}
 - name: RUCKET__BACKUP__SECRET_KEY
-  valueFrom: {secretKeyRef: {name: {{ $backup }}, key: secret_key}}
+  valueFrom: {secretKeyRef: {name: {{ quote $backup }}, key: secret_key}}
 {{- end }}
 {{- with (.Values.tracing).existingSecret }}
 - name: RUCKET__TRACING__HEADERS
-  valueFrom: {secretKeyRef: {name: {{ . }}, key: headers}}
+  valueFrom: {secretKeyRef: {name: {{ quote . }}, key: headers}}
 {{- end }}
 {{- with (.Values.encryption).existingSecret }}
 - name: RUCKET__STORAGE__ENCRYPTION__MASTER_KEY
-  valueFrom: {secretKeyRef: {name: {{ . }}, key: master_key}}
+  valueFrom: {secretKeyRef: {name: {{ quote . }}, key: master_key}}
 - name: RUCKET__STORAGE__ENCRYPTION__PREVIOUS_KEYS
-  valueFrom: {secretKeyRef: {name: {{ . }}, key: previous_keys, optional: true}}
+  valueFrom: {secretKeyRef: {name: {{ quote . }}, key: previous_keys, optional: true}}
 {{- end }}
 {{- if (.Values.encryption).enabled }}
 - {name: RUCKET__STORAGE__ENCRYPTION__ENABLED, value: "true"}
@@ -148,15 +198,15 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- define "rucket.clientCredentials" -}}
 {{- $secret := include "rucket.secret" . -}}
 - name: RUCKET_ACCESS_KEY
-  valueFrom: {secretKeyRef: {name: {{ $secret }}, key: access_key}}
+  valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: access_key}}
 - name: RUCKET_SECRET_KEY
-  valueFrom: {secretKeyRef: {name: {{ $secret }}, key: secret_key}}
+  valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: secret_key}}
 {{- if .Values.tls.existingSecret }}
 - {name: SSL_CERT_FILE, value: /tls/ca.crt}
 {{- end }}
 {{- end -}}
 
-{{/* Where its script finds the API of Kubernetes. Only init containers and jobs have the token. */}}
+{{/* Where its script finds the API of Kubernetes. The server container never has the token. */}}
 {{- define "rucket.apiToken" -}}
 name: kubernetes
 projected:
@@ -164,87 +214,4 @@ projected:
   sources:
     - serviceAccountToken: {path: token, expirationSeconds: 3600}
     - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
-{{- end -}}
-
-{{- define "rucket.hookAnnotations" -}}
-helm.sh/hook: pre-upgrade
-helm.sh/hook-weight: {{ . | quote }}
-helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-{{- end -}}
-
-{{/* A job with a script of `files`; with `account` it may ask the API of Kubernetes. */}}
-{{- define "rucket.hook" -}}
-{{- $root := .root }}
-{{- $name := printf "%s-%s" (include "rucket.fullname" $root) .job }}
----
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  name: {{ $name }}
-  labels: {{- include "rucket.labels" $root | nindent 4 }}
-  annotations: {{- include "rucket.hookAnnotations" .weight | nindent 4 }}
-data:
-  {{ .script }}: |
-    {{- $root.Files.Get (printf "files/%s" .script) | nindent 4 }}
----
-apiVersion: batch/v1
-kind: Job
-metadata:
-  name: {{ $name }}
-  labels: {{- include "rucket.labels" $root | nindent 4 }}
-  annotations: {{- include "rucket.hookAnnotations" (add1 .weight) | nindent 4 }}
-spec:
-  backoffLimit: 0
-  activeDeadlineSeconds: {{ $root.Values.hooks.timeoutSeconds }}
-  template:
-    metadata:
-      labels: {app.kubernetes.io/component: {{ .job }}}
-    spec:
-      restartPolicy: Never
-      automountServiceAccountToken: false
-      {{- with .account }}
-      serviceAccountName: {{ . }}
-      {{- end }}
-      securityContext: {{- toYaml $root.Values.podSecurityContext | nindent 8 }}
-      {{- with $root.Values.imagePullSecrets }}
-      imagePullSecrets: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with $root.Values.nodeSelector }}
-      nodeSelector: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with $root.Values.tolerations }}
-      tolerations: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      containers:
-        - name: {{ .job }}
-          image: {{ include "rucket.image" $root }}
-          imagePullPolicy: {{ $root.Values.image.pullPolicy }}
-          command: [python3, /scripts/{{ .script }}]
-          securityContext: {{- toYaml $root.Values.securityContext | nindent 12 }}
-          {{- with $root.Values.hooks.resources }}
-          resources: {{- toYaml . | nindent 12 }}
-          {{- end }}
-          env:
-            {{- range $key, $value := .env }}
-            - {name: {{ $key }}, value: {{ $value | quote }}}
-            {{- end }}
-            {{- if not .account }}
-            {{- include "rucket.clientCredentials" $root | nindent 12 }}
-            {{- end }}
-          volumeMounts:
-            - {name: scripts, mountPath: /scripts}
-            - {name: tmp, mountPath: /tmp}
-            {{- if .account }}
-            - {name: kubernetes, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
-            {{- else if $root.Values.tls.existingSecret }}
-            - {name: tls, mountPath: /tls}
-            {{- end }}
-      volumes:
-        - {name: tmp, emptyDir: {}}
-        - {name: scripts, configMap: {name: {{ $name }}}}
-        {{- if .account }}
-        - {{- include "rucket.apiToken" $root | nindent 10 }}
-        {{- else if $root.Values.tls.existingSecret }}
-        - {name: tls, secret: {secretName: {{ $root.Values.tls.existingSecret }}, defaultMode: 0440}}
-        {{- end }}
 {{- end -}}

@@ -2,16 +2,18 @@
 {{- define "rucket.pod" -}}
 {{- $name := include "rucket.fullname" . }}
 {{- $isCluster := gt (int .Values.replicaCount) 1 }}
+{{- $isGuarded := include "rucket.isGuarded" . }}
+{{- $needsToken := or $isGuarded (and $isCluster .Values.zones) }}
 {{- $scheme := include "rucket.scheme" . -}}
 metadata:
-  labels:
-    {{- include "rucket.selector" . | nindent 4 }}
-    {{- with .Values.podLabels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+  labels: {{- mergeOverwrite (dict) (default dict .Values.commonLabels) (default dict .Values.podLabels) (include "rucket.selector" . | fromYaml) | toYaml | nindent 4 }}
   annotations:
     checksum/settings: {{ include "rucket.settings" . | sha256sum }}
+    {{- with .Values.nodeSettings }}
+    checksum/node-settings: {{ toJson . | sha256sum }}
+    {{- end }}
     checksum/credentials: {{ list .Values.auth.accessKey .Values.auth.secretKey .Values.auth.clusterSecret .Values.geo.secret | toJson | sha256sum }}
+    kubectl.kubernetes.io/default-container: rucket
     {{- if .Values.geo.leaving }}
     rucket/leaving: "true" # pods restart, which ends the connections of clients
     {{- end }}
@@ -19,16 +21,16 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
-  serviceAccountName: {{ include "rucket.serviceAccount" . }}
+  serviceAccountName: {{ include "rucket.serviceAccount" . | quote }}
   automountServiceAccountToken: false
   enableServiceLinks: false
   terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
   securityContext: {{- toYaml .Values.podSecurityContext | nindent 4 }}
-  {{- with .Values.imagePullSecrets }}
-  imagePullSecrets: {{- toYaml . | nindent 4 }}
+  {{- with include "rucket.imagePullSecrets" . }}
+  imagePullSecrets: {{- . | nindent 4 }}
   {{- end }}
   {{- with .Values.priorityClassName }}
-  priorityClassName: {{ . }}
+  priorityClassName: {{ quote . }}
   {{- end }}
   {{- with .Values.nodeSelector }}
   nodeSelector: {{- toYaml . | nindent 4 }}
@@ -36,7 +38,7 @@ spec:
   {{- with .Values.tolerations }}
   tolerations: {{- toYaml . | nindent 4 }}
   {{- end }}
-  {{- with .Values.affinity }}
+  {{- with merge (deepCopy (default dict .Values.affinity)) (include "rucket.antiAffinity" . | fromYaml) }}
   affinity: {{- toYaml . | nindent 4 }}
   {{- end }}
   topologySpreadConstraints:
@@ -51,7 +53,9 @@ spec:
         matchLabels: {{- include "rucket.selector" $ | nindent 10 }}
     {{- end }}
     {{- end }}
-  {{- if $isCluster }}
+  {{- if $isGuarded }}
+  readinessGates: [{conditionType: rucket/rollout-may-continue}]
+  {{- end }}
   initContainers:
     - name: prepare
       image: {{ include "rucket.image" . }}
@@ -62,23 +66,29 @@ spec:
       env:
         - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
         - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+        - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+        {{- if $isCluster }}
         - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
         - {name: PODS_URL, value: "{{ $scheme }}://{}.{{ include "rucket.podsDomain" . }}:9000"}
         {{- include "rucket.clientCredentials" . | nindent 8 }}
+        - {name: ZONES, value: {{ quote .Values.zones }}}
+        - {name: GUARDED, value: {{ quote $isGuarded }}}
+        {{- end }}
       {{- with .Values.resources }}
       resources: {{- toYaml . | nindent 8 }}
       {{- end }}
       volumeMounts:
         - {name: config, mountPath: /config}
         - {name: settings, mountPath: /etc/rucket}
-        - {name: tmp, mountPath: /tmp}
-        {{- if .Values.zones }}
+        {{- if $needsToken }}
         - {name: kubernetes, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
         {{- end }}
         {{- if .Values.tls.existingSecret }}
         - {name: tls, mountPath: /tls}
         {{- end }}
-  {{- end }}
+    {{- with .Values.extraInitContainers }}
+    {{- tpl (toYaml .) $ | nindent 4 }}
+    {{- end }}
   containers:
     - name: rucket
       image: {{ include "rucket.image" . }}
@@ -119,6 +129,9 @@ spec:
       {{- end }}
       volumeMounts:
         - {name: data, mountPath: /data}
+        {{- range .Values.persistence.devices }}
+        - {name: {{ quote .name }}, mountPath: /devices/{{ .name }}}
+        {{- end }}
         - {name: settings, mountPath: /etc/rucket}
         - {name: tmp, mountPath: /tmp}
         {{- if .Values.tls.existingSecret }}
@@ -130,29 +143,54 @@ spec:
         {{- with .Values.extraVolumeMounts }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
+    {{- with .Values.sidecars }}
+    {{- tpl (toYaml .) $ | nindent 4 }}
+    {{- end }}
   volumes:
     - {name: tmp, emptyDir: {}}
-    {{- if $isCluster }}
-    - {name: config, configMap: {name: {{ $name }}}}
+    - {name: config, configMap: {name: {{ quote $name }}}}
     - {name: settings, emptyDir: {}}
-    {{- else }}
-    - {name: settings, configMap: {name: {{ $name }}, items: [{key: rucket.toml, path: rucket.toml}]}}
+    {{- with .Values.persistence.existingClaim }}
+    - {name: data, persistentVolumeClaim: {claimName: {{ quote . }}}}
     {{- end }}
-    {{- if and $isCluster .Values.zones }}
+    {{- if $needsToken }}
     - {{- include "rucket.apiToken" . | nindent 6 }}
     {{- end }}
     {{- with .Values.tls.existingSecret }}
-    - {name: tls, secret: {secretName: {{ . }}, defaultMode: 0440}}
+    - {name: tls, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
     {{- end }}
     {{- with (.Values.backup).existingClaim }}
     {{- if not (hasPrefix "/" $.Values.backup.target) }}
     {{- fail "backup.existingClaim is for a directory: name it in backup.target, such as /backup" }}
     {{- end }}
-    - {name: backup, persistentVolumeClaim: {claimName: {{ . }}}}
+    - {name: backup, persistentVolumeClaim: {claimName: {{ quote . }}}}
     {{- end }}
     {{- with .Values.extraVolumes }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
+{{- end -}}
+
+{{/*
+Keeps the pods on different machines. The topology spread constraints alone do not, because the scheduler ignores
+all of them on a machine without a zone label.
+*/}}
+{{- define "rucket.antiAffinity" -}}
+{{- $mode := default "soft" .Values.podAntiAffinity }}
+{{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (include "rucket.serverSelector" . | fromYaml) }}
+{{- if and (gt (int .Values.replicaCount) 1) (not (.Values.affinity).podAntiAffinity) }}
+{{- if eq $mode "soft" }}
+podAntiAffinity: {preferredDuringSchedulingIgnoredDuringExecution: [{weight: 100, podAffinityTerm: {{ toJson $term }}}]}
+{{- else if eq $mode "hard" }}
+podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{{ toJson $term }}]}
+{{- end }}
+{{- end }}
+{{- end -}}
+
+{{/* Selects the pods of the StatefulSet, and not the pod of `helm test`. */}}
+{{- define "rucket.serverSelector" -}}
+matchLabels: {{- include "rucket.selector" . | nindent 2 }}
+matchExpressions:
+  - {key: statefulset.kubernetes.io/pod-name, operator: Exists}
 {{- end -}}
 
 {{/*

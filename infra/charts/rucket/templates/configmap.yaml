@@ -1,18 +1,16 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "rucket.fullname" . }}
+  name: {{ include "rucket.fullname" . | quote }}
   labels: {{- include "rucket.labels" . | nindent 4 }}
 data:
   rucket.toml: |
-    {{- range $section, $values := include "rucket.settings" . | fromJson }}
-    [{{ $section }}]
-    {{- if and (eq $section "cluster") (gt (int $.Values.replicaCount) 1) }}
-    expect_nodes = {{ $.Values.replicaCount }}
-    {{- end }}
-    {{- range $key, $value := $values }}
-    {{ $key }} = {{ include "rucket.toml" $value }}
-    {{- end }}
-    {{ end }}
-  prepare_pod.py: |
-    {{- .Files.Get "files/prepare_pod.py" | nindent 4 }}
+    {{- include "rucket.settingsFile" (list . dict) | trim | nindent 4 }}
+  {{- range $ordinal, $sections := .Values.nodeSettings }}
+  rucket-{{ $ordinal }}.toml: |
+    {{- include "rucket.settingsFile" (list $ $sections) | trim | nindent 4 }}
+  {{- end }}
+  {{- include "rucket.scripts" (list . "signing" "admin_api" "kubernetes_api" "workload" "reporting" "prepare_pod") | indent 2 }}
+  {{- if include "rucket.isGuarded" . }}
+  {{- include "rucket.scripts" (list . "background_check" "evictions" "rollouts" "guard") | indent 2 }}
+  {{- end }}

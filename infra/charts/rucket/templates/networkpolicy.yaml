@@ -2,7 +2,7 @@
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ include "rucket.fullname" . }}
+  name: {{ include "rucket.fullname" . | quote }}
   labels: {{- include "rucket.labels" . | nindent 4 }}
 spec:
   podSelector:

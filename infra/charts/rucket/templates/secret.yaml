@@ -4,7 +4,7 @@
 apiVersion: v1
 kind: Secret
 metadata:
-  name: {{ $name }}
+  name: {{ quote $name }}
   labels: {{- include "rucket.labels" . | nindent 4 }}
   {{- if eq .Values.persistence.whenDeleted "Retain" }}
   annotations:
@@ -13,7 +13,7 @@ metadata:
   {{- end }}
 type: Opaque
 data:
-  access_key: {{ .Values.auth.accessKey | b64enc }}
+  access_key: {{ .Values.auth.accessKey | b64enc | quote }}
   secret_key: {{ .Values.auth.secretKey | b64enc | default $kept.secret_key | default (randAlphaNum 40 | b64enc) }}
   cluster_secret: {{ .Values.auth.clusterSecret | b64enc | default $kept.cluster_secret | default (randAlphaNum 48 | b64enc) }}
   {{- if .Values.geo.regions }}

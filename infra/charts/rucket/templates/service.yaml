@@ -2,7 +2,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "rucket.fullname" . }}
+  name: {{ include "rucket.fullname" . | quote }}
   labels: {{- include "rucket.labels" . | nindent 4 }}
   {{- with .Values.service.annotations }}
   annotations: {{- toYaml . | nindent 4 }}
@@ -36,9 +36,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "rucket.fullname" . }}-headless
-  labels:
-    {{- include "rucket.labels" . | nindent 4 }}
-    app.kubernetes.io/component: nodes
+  labels: {{- include "rucket.labelsWith" (list . (dict "app.kubernetes.io/component" "nodes")) | nindent 4 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true

@@ -3,7 +3,7 @@
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ include "rucket.serviceAccount" . }}
+  name: {{ include "rucket.serviceAccount" . | quote }}
   labels: {{- include "rucket.labels" . | nindent 4 }}
   {{- with .Values.serviceAccount.annotations }}
   annotations: {{- toYaml . | nindent 4 }}
@@ -28,5 +28,27 @@ metadata:
   labels: {{- include "rucket.labels" . | nindent 4 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ .Release.Namespace }}-{{ $name }}-zones}
 subjects:
-  - {kind: ServiceAccount, name: {{ include "rucket.serviceAccount" . }}, namespace: {{ .Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ include "rucket.serviceAccount" . | quote }}, namespace: {{ quote .Release.Namespace }}}
+{{- end }}
+{{- if include "rucket.isGuarded" . }}
+---
+# The init container opens the readiness gate of its pod, so that the pod does not depend on the guard.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $name }}-prepare
+  labels: {{- include "rucket.labels" . | nindent 4 }}
+rules:
+  - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ quote $name }}], verbs: [get]}
+  - {apiGroups: [""], resources: [pods], verbs: [list]}
+  - {apiGroups: [""], resources: [pods/status], verbs: [patch], resourceNames: {{ include "rucket.podNames" . }}}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $name }}-prepare
+  labels: {{- include "rucket.labels" . | nindent 4 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-prepare}
+subjects:
+  - {kind: ServiceAccount, name: {{ include "rucket.serviceAccount" . | quote }}, namespace: {{ quote .Release.Namespace }}}
 {{- end }}

@@ -5,13 +5,15 @@
 {{- if and $restarts (not .Values.allowUnreadyPods) }}
 {{- include "rucket.requireReadyPods" . }}
 {{- end }}
+{{- include "rucket.validateVolumes" . }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ $name }}
+  name: {{ quote $name }}
   labels: {{- include "rucket.labels" . | nindent 4 }}
   annotations:
     checksum/pod: {{ sha256sum $pod }}
+    rucket/drains-on-rollback: "true"
 spec:
   replicas: {{ .Values.replicaCount }}
   serviceName: {{ $name }}-headless
@@ -20,18 +22,23 @@ spec:
   selector:
     matchLabels: {{- include "rucket.selector" . | nindent 6 }}
   template: {{- $pod | nindent 4 }}
+  {{- with include "rucket.claims" . | fromJsonArray }}
   volumeClaimTemplates:
+    {{- range . }}
     - apiVersion: v1
       kind: PersistentVolumeClaim
       metadata:
-        name: data
-        labels: {{- include "rucket.selector" . | nindent 10 }}
-        {{- with .Values.persistence.annotations }}
+        name: {{ quote .name }}
+        {{- /* Claim templates are immutable, so they do not get commonLabels. */}}
+        labels: {{- include "rucket.selector" $ | nindent 10 }}
+        {{- with .annotations }}
         annotations: {{- toYaml . | nindent 10 }}
         {{- end }}
       spec:
-        accessModes: {{- toYaml .Values.persistence.accessModes | nindent 10 }}
-        {{- with .Values.persistence.storageClass }}
-        storageClassName: {{ . }}
+        accessModes: {{- toYaml .accessModes | nindent 10 }}
+        {{- with .storageClass }}
+        storageClassName: {{ quote . }}
         {{- end }}
-        resources: {requests: {storage: {{ .Values.persistence.size }}}}
+        resources: {requests: {storage: {{ quote .size }}}}
+    {{- end }}
+  {{- end }}

@@ -9,8 +9,7 @@ metadata:
     helm.sh/hook-weight: "-1"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 data:
-  try_s3.py: |
-    {{- .Files.Get "files/try_s3.py" | nindent 4 }}
+  {{- include "rucket.scripts" (list . "signing" "try_s3") | indent 2 }}
 ---
 apiVersion: v1
 kind: Pod
@@ -24,8 +23,8 @@ spec:
   restartPolicy: Never
   automountServiceAccountToken: false
   securityContext: {{- toYaml .Values.podSecurityContext | nindent 4 }}
-  {{- with .Values.imagePullSecrets }}
-  imagePullSecrets: {{- toYaml . | nindent 4 }}
+  {{- with include "rucket.imagePullSecrets" . }}
+  imagePullSecrets: {{- . | nindent 4 }}
   {{- end }}
   containers:
     - name: s3
@@ -48,5 +47,5 @@ spec:
   volumes:
     - {name: scripts, configMap: {name: {{ $name }}-test}}
     {{- with .Values.tls.existingSecret }}
-    - {name: tls, secret: {secretName: {{ . }}, defaultMode: 0440}}
+    - {name: tls, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
     {{- end }}

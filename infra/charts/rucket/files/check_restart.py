@@ -1,0 +1,28 @@
+"""Waits for `ok-to-stop` before the first pod of a rolling update. The guard checks the others."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from admin_api import OK_TO_STOP
+
+if TYPE_CHECKING:
+    from change import Change
+
+
+def check_restart(change: Change) -> None:
+    """Returns once the pod that Kubernetes restarts first can stop."""
+    if not change.allows_unready_pods:
+        change.wait(lambda: _obstacle(change))
+
+
+def _obstacle(change: Change) -> str:
+    workload = change.current()
+    if not workload.is_cluster or workload.pod_checksum == change.pod_checksum:
+        return ""
+    pods = [pod for pod in workload.pods if pod.ordinal < change.replicas]
+    first = workload.pod(f"{change.name}-{min(workload.replicas, change.replicas) - 1}")
+    if first is None or not first.is_serving:
+        return ""  # The change may be what repairs this pod.
+    verdict = change.admin.check(pods, OK_TO_STOP, [first.name])
+    return "" if verdict.is_safe else f"It is not OK to stop {first.name}. {verdict.reason}"

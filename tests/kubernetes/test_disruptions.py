@@ -1,0 +1,120 @@
+"""Evictions, rolling updates, rollbacks and scale-downs on a local Kubernetes.
+
+`make kubernetes-test-all` runs these tests. Each takes a few minutes.
+"""
+
+import os
+from collections.abc import Callable
+from typing import Final
+
+import pytest
+
+from rucket_platform.wait import wait_until
+from tests.deploy.project import REPOSITORY
+from tests.kubernetes.commands import run
+from tests.kubernetes.release import BUCKET, PATIENCE_S, Release, write_objects
+from tests.terminal import Terminal
+
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
+PODS: Final = ["store-0", "store-1", "store-2"]
+
+
+def test_replacing_every_disk_by_eviction_loses_no_object(release: Release) -> None:
+    """A node pool with local disks is replaced while repair is slow."""
+    release.upgrade("persistence.size=5Gi", "settings.cluster.repair_max_bytes_per_s=65536")
+    bodies = {f"object-{number}": os.urandom(64 << 10) for number in range(30)}
+    with release.client_of_service() as client:
+        client.create_bucket(Bucket=BUCKET)
+        for key, body in bodies.items():
+            client.put_object(Bucket=BUCKET, Key=key, Body=body)
+
+    ready_while_incomplete = []
+    for pod in reversed(PODS):
+        _await(lambda pod=pod: release.may_evict(pod), f"permission to evict {pod}")
+        assert _incomplete_nodes(release) == []
+        before = release.identities()[pod]
+        release.kubectl("delete", f"pvc/data-{pod}", "--wait=false")
+        _await(lambda pod=pod: release.may_evict(pod, is_dry_run=False), f"the eviction of {pod}")
+        _await_successor(release, pod, before)
+        release.wait_for(pod, is_ready=True)
+        evictable = [each for each in PODS if release.may_evict(each)]
+        if _incomplete_nodes(release):
+            ready_while_incomplete.append(pod)
+            assert evictable == []
+
+    assert ready_while_incomplete, "repair was too fast to reproduce the fault"
+    release.check("store-0", bodies)
+
+
+def test_a_rolling_update_waits_until_the_next_pod_can_stop(release: Release) -> None:
+    """The first pod is down, so the second pod must keep running."""
+    release.upgrade("persistence.size=5Gi")
+    machine = release.get("pod/store-0")["spec"]["nodeName"]
+    run("kubectl", "cordon", machine)
+    try:
+        release.kubectl("delete", "pod/store-0")
+        before = release.identities()["store-1"]
+        release.kubectl("rollout", "restart", "statefulset/store")
+
+        release.await_warning("RolloutWaiting", "Only 1 of 3 voters would remain")
+        release.wait_for("store-1", is_ready=True)
+        with release.client_of_service() as client:
+            client.create_bucket(Bucket=BUCKET)
+            bodies = write_objects(client, "meanwhile", 3)
+        assert release.identities()["store-1"] == before
+    finally:
+        run("kubectl", "uncordon", machine)
+
+    _await_rollout(release)
+    assert release.identities()["store-1"] != before
+    release.check("store-0", bodies)
+
+
+def test_a_rollback_drains_nodes_and_a_bare_scale_down_blocks_evictions(release: Release) -> None:
+    """The rollback also crosses a change of the volume size."""
+    shell = Terminal(REPOSITORY, examples={"storage": release.namespace, "store-rucket": "store"})
+    release.upgrade("persistence.size=4Gi")
+    release.upgrade("persistence.size=5Gi", "replicaCount=5")
+    with release.client_of_service() as client:
+        client.create_bucket(Bucket=BUCKET)
+        bodies = write_objects(client, "object", 6)
+
+    release.helm("rollback", "store", "--wait", "--timeout=10m")
+
+    assert release.nodes() == PODS
+    assert release.get("pvc/data-store-0")["spec"]["resources"]["requests"]["storage"] == "5Gi"
+    _await(lambda: release.may_evict("store-1"), "permission to evict")
+    release.check("store-2", bodies)
+
+    release.upgrade("persistence.size=4Gi", "replicaCount=5")  # with the retained claims
+    _await(lambda: release.may_evict("store-1"), "permission to evict")
+    release.kubectl("scale", "statefulset/store", "--replicas=3")
+
+    release.await_warning("NodesWithoutPods", "store-3, store-4 did not leave the cluster")
+    _await(lambda: sorted(release.identities()) == PODS, "two pods to end")
+    assert [pod for pod in PODS if release.may_evict(pod)] == []
+    assert (
+        "NodesWithoutPods"
+        in shell.type("kubectl -n storage logs deployment/store-rucket-guard").all
+    )
+
+    shell.type("kubectl -n storage scale statefulset/store-rucket --replicas=5")
+    _await(lambda: release.may_evict("store-1"), "permission to evict")
+    release.check("store-4", bodies)
+
+
+def _incomplete_nodes(release: Release) -> list[str]:
+    nodes = release.ask("list-nodes")["nodes"]
+    return [node["name"] for node in nodes if node["is_counting"] or node["work"][0]]
+
+
+def _await_successor(release: Release, pod: str, uid: str) -> None:
+    _await(lambda: release.identities().get(pod, uid) != uid, f"a successor of {pod}")
+
+
+def _await_rollout(release: Release) -> None:
+    release.kubectl("rollout", "status", "statefulset/store", f"--timeout={PATIENCE_S}s")
+
+
+def _await(condition: Callable[[], bool], what: str) -> None:
+    wait_until(condition, timeout_s=PATIENCE_S, what=what)

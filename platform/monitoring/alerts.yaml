@@ -16,6 +16,15 @@ groups:
           summary: Region {{ $labels.region }} is down
           description: No node of it answers Prometheus.
           runbook: docs/operations/troubleshooting.md#the-server-doesnt-start
+      - alert: RucketRegionAbsent
+        # A pod that is Pending or deleted is not a target, so its `up` disappears instead of becoming 0.
+        expr: count by (region) (last_over_time(up{job="rucket"}[1d])) unless on (region) up{job="rucket"}
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Region {{ $labels.region }} has no targets
+          description: All of its pods are Pending or deleted. If you removed the region, silence this alert for one day.
+          runbook: docs/operations/deploy-kubernetes.md#a-lost-node-or-zone
       - alert: RucketNodeDown
         expr: up{job="rucket"} == 0
         for: 2m
@@ -185,6 +194,17 @@ groups:
           summary: Node {{ $labels.exported_node }} of region {{ $labels.region }} is out of reach
           description: "Nodes that don't reach it: {{ $value }}."
           runbook: docs/operations/cluster.md#a-node-that-stays-away
+      - alert: RucketNodeWithoutPod
+        expr: |
+          count by (region, exported_node) (rucket_cluster_node_in_reach == 0)
+            and on (region) up{job="rucket", pod!=""}
+            unless on (region, exported_node) label_replace(up{job="rucket"}, "exported_node", "$1", "node", "(.*)")
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.exported_node }} of region {{ $labels.region }} has no running pod
+          description: The pod is Pending, or it was removed without a drain. Evictions are blocked until the pod returns or the node is removed.
+          runbook: docs/operations/deploy-kubernetes.md#more-and-fewer-nodes
       - alert: RucketNodeNotReady
         expr: rucket_cluster_is_ready == 0
         for: 5m

@@ -35,10 +35,10 @@ SURVEY_TIMEOUT_S: Final = 6 * 60 * 60.0
 """For requests that examine every blob of a cluster."""
 
 TIMEOUT_S: Final = 60.0
-"""Longer than a server waits for other nodes, so that it says itself what is wrong."""
+"""Longer than the server's own peer timeouts, so that the server can report the actual error."""
 
 CONNECT_S: Final = 10.0
-"""For each address of the server: a machine that is down says nothing."""
+"""The connect timeout per address, which is needed because a host that is down sends no reply."""
 
 CLUSTER_PREFIX: Final = "/_cluster"
 _PREFIX: Final = "/_admin/v1"
@@ -80,22 +80,22 @@ class AdminClient:
         """Sends a request.
 
         Args:
-            path: the segments below the prefix, as they are called.
-            body: sent as JSON.
-            prefix: what all paths of the part of the API begin with.
+            path: the unencoded path segments after the prefix.
+            body: the request body, which is sent as JSON.
+            prefix: the common path prefix of this part of the API.
             timeout_s: how long to wait for the response. The default is `TIMEOUT_S`.
 
         Returns:
-            The answer's JSON; None where there is none.
+            The decoded JSON response, or None if the response is not JSON.
 
         Raises:
-            ConfigurationError: a segment or a value of the query isn't UTF-8.
-            OperatingError: the server doesn't answer, or refuses.
+            ConfigurationError: a path segment or query value is not valid UTF-8.
+            OperatingError: the server did not respond or rejected the request.
         """
         try:
             raw_path = "/".join((prefix, *(quote(segment, safe="") for segment in path))).encode()
             raw_query = urlencode(query or {}).encode()
-        except UnicodeEncodeError as error:  # bytes of the command line that are no text
+        except UnicodeEncodeError as error:  # undecodable bytes on the command line
             raise ConfigurationError(f"{error.object!r} isn't written in UTF-8") from error
         content = b"" if body is None else json.dumps(body).encode()
         host = self._endpoint.netloc.rpartition("@")[2]
@@ -113,7 +113,7 @@ class AdminClient:
         request = Request(  # noqa: S310 -- the endpoint is an HTTP or HTTPS URL
             url + target.removeprefix("/"), content or None, headers, method=method
         )
-        # On this machine a proxy of the environment would only be in the way.
+        # Ignore the environment's proxy settings for a local server.
         proxies = ProxyHandler({} if is_loopback(self._endpoint) else None)
         opener = build_opener(proxies, _HttpHandler, _HttpsHandler(self._trust), _NoRedirects)
         timeout_s = timeout_s or TIMEOUT_S
@@ -143,7 +143,7 @@ class AdminClient:
 
 
 class _Connection(HTTPConnection):
-    """Waits less long for a connection than for an answer."""
+    """An HTTP connection with a shorter timeout for connecting than for the response."""
 
     @override
     def connect(self) -> None:
@@ -173,7 +173,7 @@ class _HttpsHandler(HTTPSHandler):
 
 
 class _NoRedirects(HTTPRedirectHandler):
-    """Refuses redirects: a request that is signed for one server is sent to no other."""
+    """Rejects redirects, so that a signed request is never sent to a different server."""
 
     @override
     def redirect_request(self, *_: object) -> None:
@@ -181,7 +181,7 @@ class _NoRedirects(HTTPRedirectHandler):
 
 
 def _json(data: bytes) -> Any:
-    """The document in an answer; None for one that isn't JSON."""
+    """Decodes a JSON response. Returns None if the response is not JSON."""
     try:
         return json.loads(data)
     except ValueError:

@@ -1,4 +1,4 @@
-"""The options that all administrative commands have, and how they print."""
+"""Options and output helpers shared by the administrative commands."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 @enum.unique
 class Format(enum.StrEnum):
-    """How answers are printed."""
+    """The output format of a command."""
 
     TEXT = "text"
     JSON = "json"
@@ -66,12 +66,12 @@ SecretOption: TypeAlias = Annotated[
 
 
 def connect(endpoint: str | None, config: Path | None) -> AdminClient:
-    """The server that the options mean."""
+    """Creates a client for the server that the options select."""
     return open_admin_client(endpoint, config, SystemClock())
 
 
 def read_secret(wanted: bool) -> dict[str, str]:  # noqa: FBT001 -- an option as it comes
-    """The field for a secret that the caller chose; nothing where the server makes one."""
+    """Returns the request field for a secret from standard input, or no field if not `wanted`."""
     if not wanted:
         return {}
     secret = typer.get_text_stream("stdin").readline().rstrip("\r\n")
@@ -81,7 +81,7 @@ def read_secret(wanted: bool) -> dict[str, str]:  # noqa: FBT001 -- an option as
 
 
 def given(**fields: str | None) -> dict[str, Any]:
-    """The fields that aren't None."""
+    """Returns the fields that are not None."""
     return {name: value for name, value in fields.items() if value is not None}
 
 
@@ -108,26 +108,26 @@ def pages(client: AdminClient, *path: str) -> Iterator[dict[str, Any]]:
 
 
 def moment(milliseconds: int | None) -> str:
-    """A time as tables have it; empty for none."""
+    """Formats a timestamp for a table. Returns an empty string for None."""
     if milliseconds is None:
         return ""
     return f"{datetime.fromtimestamp(milliseconds / 1000, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
 def print_json(answer: object) -> None:
-    """Prints an answer as it came."""
+    """Prints a response as indented JSON."""
     typer.echo(json.dumps(answer, indent=2, ensure_ascii=False))
 
 
 def end_with_json(answer: object, output: Format) -> None:
-    """Where JSON is wanted, prints an answer as it came, and ends the command."""
+    """If the output format is JSON, prints the response and exits the command."""
     if output is Format.JSON:
         print_json(answer)
         raise typer.Exit
 
 
 def print_fields(fields: Mapping[str, str]) -> None:
-    """Prints names and values, one a line; empty values are left out."""
+    """Prints a line for each name and value, omitting empty values."""
     width = max(map(len, fields))
     for name, value in fields.items():
         if value:
@@ -135,8 +135,10 @@ def print_fields(fields: Mapping[str, str]) -> None:
 
 
 def print_table(rows: Iterable[dict[str, Any]], columns: Mapping[str, Column]) -> None:
-    """Prints rows in columns. Each column has a title, and the field that it shows, or how its text
-    is made of a row. What isn't known stays empty.
+    """Prints rows as an aligned table.
+
+    `columns` maps each title to a field name, or to a function that computes the cell from the row.
+    Unknown values are left blank.
     """
     lines = [list(columns)]
     for row in rows:
@@ -149,6 +151,6 @@ def print_table(rows: Iterable[dict[str, Any]], columns: Mapping[str, Column]) -
 
 
 def print_new_access_key(answer: dict[str, Any]) -> None:
-    """Prints an access key with the secret that is shown this once."""
+    """Prints a new access key and its secret, which is shown only once."""
     print_fields({"access key": answer["access_key_id"], "secret key": answer["secret_access_key"]})
     typer.echo("Keep the secret: it can't be shown again.", err=True)

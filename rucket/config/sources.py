@@ -1,9 +1,9 @@
-"""The sources of settings: a file, then the environment, then the command line; the last wins.
+"""Loads settings from a file, the environment and the command line. Later sources take precedence.
 
-The file is the one that ``-c`` names, else ``./rucket.toml``, else ``/etc/rucket/rucket.toml``,
-else none. A variable ``RUCKET__SECTION__FIELD`` sets ``[section] field``. Each variable is a source
-of its own, and each source is checked by itself for unknown keys, so that an error names their line
-or variable.
+The file is the argument of ``-c``, or else ``./rucket.toml`` or ``/etc/rucket/rucket.toml`` if
+either exists. The variable ``RUCKET__SECTION__FIELD`` sets ``[section] field``. Each variable is a
+separate source. Each source is checked for unknown keys separately, so that an error can name the
+line or variable.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 SETTINGS_FILES: Final = (Path("rucket.toml"), Path("/etc/rucket/rucket.toml"))
 
 Values = Mapping[str, Any]
-"""Sections by name, fields by name, as they were written."""
+"""Unvalidated settings, nested by section and field name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,9 +44,9 @@ class _Source:
     """A source of settings.
 
     Attributes:
-        name: for messages.
-        values: the settings in it.
-        text: of the file that it is, if it is one.
+        name: describes the source in error messages.
+        values: the settings that the source provides.
+        text: the content of the file, if the source is a file.
     """
 
     name: str
@@ -54,20 +54,20 @@ class _Source:
     text: str = ""
 
     def place(self, path: Sequence[str]) -> str:
-        """The place of the setting at `path`, for messages."""
+        """Describes the location of the setting at `path` for an error message."""
         line = line_of(self.text, path) if self.text else None
         return self.name if line is None else f"{self.name}, line {line}"
 
 
 def load_settings(file: Path | None, flags: Values) -> Settings:
-    """The settings of this server.
+    """Loads and validates the server's settings.
 
     Args:
-        file: named on the command line; None to look in the usual places.
-        flags: settings from the command line, by section; None stands for absent.
+        file: the file given on the command line, or None to search the default locations.
+        flags: command line settings by section. A value of None means that the flag is absent.
 
     Raises:
-        ConfigurationError: a key is unknown or a value is wrong; the message names the key.
+        ConfigurationError: a key is unknown or a value is invalid. The message names the key.
     """
     sources = (_read_file(file), *_read_environment(), _Source("the command line", flags))
     merged: dict[str, Any] = {}
@@ -110,15 +110,15 @@ def _is_there(file: Path) -> bool:
                 f"you do not have permission to read {file}. Run the command with sudo, or as the "
                 "server's user"
             ) from error
-        return False  # the caller's directory (sudo -u), which we may not read
+        return False  # the working directory may be unreadable, as under sudo -u
 
 
 def _read_environment() -> list[_Source]:
-    """A source for each variable; one that names a section comes before those within it."""
+    """Returns a source for each variable. A variable for a whole section precedes its fields."""
     library = EnvSettingsSource(Settings)
     sources = []
     for variable in sorted(os.environ):
-        if not variable.upper().startswith(ENVIRONMENT_PREFIX):  # in any case, as the library does
+        if not variable.upper().startswith(ENVIRONMENT_PREFIX):  # case-insensitive, like pydantic
             continue
         name = f"the environment variable {variable}"
         path = variable[len(ENVIRONMENT_PREFIX) :].lower().split(ENVIRONMENT_DELIMITER)
@@ -135,7 +135,7 @@ def _read_environment() -> list[_Source]:
 
 
 def _without_line_ends(value: Any) -> Any:
-    """Secrets are often mounted from files, whose last line end isn't part of them."""
+    """Strips trailing newlines, which secrets often have when they are mounted from files."""
     if isinstance(value, str):
         return value.rstrip("\r\n")
     if isinstance(value, Mapping):
@@ -144,7 +144,7 @@ def _without_line_ends(value: Any) -> Any:
 
 
 def _merge(into: dict[str, Any], values: Values) -> None:
-    """Lays `values` over `into`; tables merge, everything else replaces."""
+    """Merges `values` into `into`. Tables are merged recursively, and other values are replaced."""
     for name, value in values.items():
         if isinstance(value, Mapping):
             below = into.setdefault(name, {})
@@ -157,7 +157,7 @@ def _merge(into: dict[str, Any], values: Values) -> None:
 
 
 def _paths(values: Values, above: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
-    """The path of every key, tables before their keys."""
+    """Yields the path of every key. A table precedes its keys."""
     for name, value in values.items():
         path = (*above, name)
         yield path
@@ -172,7 +172,9 @@ def _paths(values: Values, above: tuple[str, ...] = ()) -> Iterator[tuple[str, .
 
 
 def _known_keys(model: type[BaseModel], above: str = "") -> Iterator[str]:
-    """All keys there are, in dots: ``storage.wal.segment_size_bytes``, ``auth.users.name``."""
+    """Yields all dotted keys, such as ``storage.wal.segment_size_bytes`` and
+    ``auth.users.name``.
+    """
     for name, field in model.model_fields.items():
         key = above + name
         yield key
@@ -183,7 +185,7 @@ def _known_keys(model: type[BaseModel], above: str = "") -> Iterator[str]:
 
 _KNOWN_KEYS: Final = frozenset(_known_keys(Settings))
 _OPEN_TABLES: Final = frozenset({"cluster.levels"})
-"""Their keys are no settings: the models check them."""
+"""Tables whose keys are data instead of setting names. The models validate these keys."""
 
 
 _KEY: Final = re.compile(r"[a-z_]+(?:\.[a-z_]+)*")
@@ -204,7 +206,7 @@ def _refuse_unknown(source: _Source, path: Sequence[str]) -> None:
 
 
 def _nearest(path: Sequence[str]) -> str | None:
-    """The known key that was probably meant: in its own section, else anywhere."""
+    """Returns the most similar known key, preferring keys in the same section."""
     section, field = ".".join(path[:-1]), path[-1]
     siblings = {
         key.rpartition(".")[2]: key for key in _KNOWN_KEYS if key.rpartition(".")[0] == section
@@ -218,9 +220,10 @@ def _nearest(path: Sequence[str]) -> str | None:
 
 
 def _describe(details: ErrorDetails, sources: Sequence[_Source]) -> str:
-    """The message on a wrong value: its place and the problem.
+    """Formats a validation error with the location of the setting.
 
-    Never the value itself, which may be a secret; our own validators repeat it where it is none.
+    The message omits the value, which may be a secret. Rucket's own validators include values that
+    are not secret.
     """
     path = [str(part) for part in details["loc"]]
     if details["type"] == "model_type":
@@ -235,8 +238,10 @@ def _describe(details: ErrorDetails, sources: Sequence[_Source]) -> str:
 
 
 def _places(path: Sequence[str], message: str, sources: Sequence[_Source]) -> list[str]:
-    """The places of the settings in a message: of all that it names, where they don't fit together,
-    or of the value at `path`, or at the list that `path` leads into.
+    """Returns the source locations for an error message.
+
+    For conflicting settings, these are the locations of all settings that the message names.
+    Otherwise, the result is the location of the value at `path` or of the list that contains it.
     """
     section = [part for part in path if not part.isdecimal()]
     named: list[list[str]] = []

@@ -1,4 +1,4 @@
-"""The HTTP application of a gateway, as plain ASGI.
+"""The gateway's HTTP application, written as plain ASGI.
 
 ::
 
@@ -7,9 +7,9 @@
       │                     └───────────────── S3Error ────────────────────┴────────┴──────────┤
     SlowDown                                                                     response, or error
 
-Nothing costs much before a request is shed or its signature verified, and nothing of a body is read
-before an operation has authorised it. Awaits nothing but the ports, so that the same code runs in
-the simulator. Knows no storage.
+Little work is done before a request is shed or its signature is verified, and no body is read until
+an operation has authorized the request. The application awaits only the ports, so the same code
+runs in the simulator. It has no knowledge of storage.
 """
 
 from __future__ import annotations
@@ -99,10 +99,10 @@ def make_app(
     observer: RequestObserver | None = None,
     silence_s_max: float = SILENCE_S_MAX,
 ) -> Application:
-    """The application.
+    """Builds the ASGI application.
 
     Args:
-        silence_s_max: how long a client hears nothing of a copy, or of an upload that is completed.
+        silence_s_max: the keepalive interval during a slow copy or multipart completion.
     """
     return _S3Application(gateway, observer or QuietObserver(), silence_s_max)
 
@@ -161,7 +161,7 @@ class _S3Application:
             )
 
     async def _answer(self, exchange: Exchange, work: Awaitable[S3Response]) -> S3Response:
-        """The response of `work`; errors become responses, too."""
+        """Awaits `work` and converts any exception to an error response."""
         try:
             return await work
         except S3Error as error:
@@ -229,7 +229,7 @@ class _S3Application:
         return bucket_of_host(exchange.headers.get("host", ""), self._gateway.settings.host_names)
 
     def _is_local_read(self, exchange: Exchange, bucket_name: str | None) -> bool:
-        """Whether client or bucket accept a read from this node alone, which may be outdated."""
+        """Whether the client or the bucket allows a possibly stale read from this node alone."""
         if exchange.method not in {"GET", "HEAD"}:
             return False
         if exchange.raw_path == admin.REGION_STATUS_PATH:
@@ -242,18 +242,18 @@ class _S3Application:
         return bucket is not None and placement_of(bucket).consistency == "Local"
 
     def _admit(self, exchange: Exchange) -> None:
-        """Raises SlowDown if there are too many requests in flight, or connections."""
+        """Admits a request, or raises SlowDown if the request or connection limit is exceeded."""
         is_one_too_many = self._in_flight_count >= self._gateway.settings.requests_in_flight_max
         if is_one_too_many or exchange.closes_connection:
             exchange.operation = "Shed"
             exchange.discarded_bytes_max = _DISCARDED_WHEN_SHEDDING_BYTES_MAX
             raise SlowDown
-        # Refused requests don't count: their bodies take a while to come in, too.
+        # Shed requests are not counted, although draining their bodies also takes time.
         self._in_flight_count += 1
         exchange.is_admitted = True
 
     async def _show_website(self, exchange: Exchange, target: RequestTarget) -> S3Response:
-        """A page of a bucket's website."""
+        """Serves a page of a bucket's website."""
         exchange.operation = WEBSITE_OPERATION
         exchange.bucket = target.bucket
         gateway = self._gateway
@@ -267,17 +267,17 @@ class _S3Application:
             return await show_error(request, gateway, error, self._host_id)
 
     async def _operate(self, exchange: Exchange, target: RequestTarget) -> S3Response:
-        """An S3 operation."""
+        """Authenticates, routes and executes an S3 operation."""
         exchange.bucket = target.bucket
         if target.bucket is not None:
-            # A client that is set to another region finds its way by this, in errors above all:
-            # the answer to a HEAD has no body for it.
+            # A client that is configured for another region needs this header to redirect itself,
+            # especially after a failed HEAD, which has no body.
             exchange.bucket_region = self._region
         gateway, method = self._gateway, exchange.method
         headers: Mapping[str, str] = exchange.headers
         query = parse_query(exchange.raw_query) if exchange.raw_query else NO_PARAMETERS
         if method == PREFLIGHT:
-            # Browsers don't sign the question, even if the URL is a presigned one.
+            # Browsers do not sign a preflight request, even for a presigned URL.
             signed = SignedRequest(method, exchange.raw_path, b"", {})
         else:
             signed = SignedRequest(method, exchange.raw_path, exchange.raw_query, headers)
@@ -360,7 +360,7 @@ class _S3Application:
         )
 
     def _check_expected_owner(self, expected: str, target: RequestTarget) -> None:
-        """Raises AccessDenied if the bucket hasn't the owner that the client expects."""
+        """Raises AccessDenied if the bucket's owner is not the owner that the client expects."""
         if target.bucket is None:
             return
         with self._gateway.index.snapshot() as snapshot:
@@ -387,7 +387,9 @@ class _S3Application:
             return False
 
     async def _administer(self, exchange: Exchange) -> S3Response:
-        """The admin API: root only, and its own form of errors."""
+        """Serves the admin API, which is restricted to the root user and has its own error
+        format.
+        """
         admin.require_network(exchange.remote, self._gateway.settings.admin_networks)
         headers = exchange.headers
         signed = SignedRequest(exchange.method, exchange.raw_path, exchange.raw_query, headers)
@@ -400,7 +402,7 @@ class _S3Application:
         return await self._admin.answer(exchange.scope, document)
 
     async def _ask_of_account(self, exchange: Exchange, target: RequestTarget) -> S3Response:
-        """The IAM API. Its signature covers the body, which therefore comes first."""
+        """Serves the IAM API. The body is read first, because the signature covers it."""
         exchange.operation = iam.UNKNOWN
         body = self._body(exchange, exchange.headers, None, checksum_covers_body=False)
         document = await read_small(body, iam.BODY_SIZE_BYTES_MAX)

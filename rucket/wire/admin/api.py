@@ -1,10 +1,11 @@
-"""The admin API, as JSON: under ``/_admin/v1`` users, access keys, permissions, replication of
-buckets and devices, under ``/_cluster`` the nodes of a cluster, under ``/_geo`` other regions
+"""The JSON admin API.
+
+``/_admin/v1`` manages users, access keys, permissions, bucket replication and devices.
+``/_cluster`` manages the nodes of a cluster, and ``/_geo`` manages regions
 (`rucket.wire.admin.geo`).
 
-The application has verified the signature and that it is the root user's before anything here
-runs; it hands over the whole, verified body. Errors are
-``{"error": {"code": …, "message": …}}``.
+Before any code here runs, the application has verified the root user's signature and the whole
+request body. Errors have the form ``{"error": {"code": …, "message": …}}``.
 """
 
 from __future__ import annotations
@@ -49,10 +50,10 @@ if TYPE_CHECKING:
     from rucket.service.gateway import Gateway
 
 ADMIN_BUCKETS = frozenset({"_admin", "_cluster", "_geo"})
-"""The first segments of its paths: buckets to the S3 side, but none can have such a name."""
+"""The first path segments of the admin API. They parse as bucket names but are not valid names."""
 
 REGION_STATUS_PATH = b"/_cluster/status"
-"""Answered from this node's own state: it has to work above all when the cluster doesn't answer."""
+"""Served from this node's local state, because it must work when the cluster is unavailable."""
 
 BODY_SIZE_BYTES_MAX = 64 * 1024
 _PREFIX = "/_admin/v1"
@@ -103,7 +104,7 @@ class _TryAgain(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class AdminApi:
-    """The admin API as a function from a request to a response."""
+    """Routes admin requests to their handlers."""
 
     def __init__(self, gateway: Gateway) -> None:
         self._gateway = gateway
@@ -153,7 +154,7 @@ class AdminApi:
         )
 
     async def answer(self, scope: Scope, body: bytes) -> S3Response:
-        """Carries out one request of the root user."""
+        """Executes a request from the root user."""
         exchange = _InProcessCall(body)
         await self._application(dict(scope), exchange.receive, exchange.send)
         return exchange.response
@@ -199,7 +200,7 @@ class AdminApi:
         return json_response(change)
 
     async def _upgrade(self, request: Request) -> Response:
-        """The upgrade to this release, which a POST finishes."""
+        """Reports the state of the upgrade to this release. A POST finalizes the upgrade."""
         ask = see_upgrade if request.method == "GET" else finish_upgrade
         return json_response(await ask(self._gateway))
 
@@ -212,7 +213,7 @@ class AdminApi:
         return json_response({"name": name, "maintenance_until_ms": until_ms})
 
     async def _object(self, request: Request) -> Response:
-        """The location of an object. Its key may be any text, and so is a parameter."""
+        """Locates an object. The key is a query parameter because it can contain any character."""
         query = request.query_params
         if not (query.get("bucket") and query.get("key")):
             raise InvalidArgument("Name a bucket and a key.")
@@ -376,14 +377,15 @@ class AdminApi:
 
 
 def require_network(remote: str, networks: Sequence[IPv4Network | IPv6Network]) -> None:
-    """Refuses a client outside of `networks`, if there are any. It comes before authentication, so
-    that keys can't be tried from there.
+    """Rejects a client outside `networks`. An empty list allows all clients.
+
+    This check precedes authentication, so that other networks cannot be used to guess keys.
 
     Args:
         remote: the client's host and port.
 
     Raises:
-        AccessDenied: it is outside, or has no address.
+        AccessDenied: the client is outside the networks or has no IP address.
     """
     if not networks:
         return
@@ -397,14 +399,14 @@ def require_network(remote: str, networks: Sequence[IPv4Network | IPv6Network]) 
 
 
 def error_response(error: S3Error) -> S3Response:
-    """How the admin API says that something is wrong."""
+    """Formats an error as an admin API response."""
     return S3Response(
         status=status_of(error), headers=[("content-type", JSON)], body=_error_body(error)
     )
 
 
 class _InProcessCall:
-    """A request to the router of the admin API, and its response."""
+    """Passes a request to the admin router and collects the response."""
 
     def __init__(self, body: bytes) -> None:
         self._body = body
@@ -447,7 +449,7 @@ def _user_object(view: UserView) -> dict[str, object]:
 
 
 def _named(work: NodeWork | None, *, is_counting: bool = False) -> dict[str, int | None] | None:
-    """The backlog of a node, with names, beside the bare numbers of `work` and `nodes`."""
+    """Returns a node's backlog with field names, to accompany the arrays in `work` and `nodes`."""
     if work is None:
         return None
     is_unknown = is_counting and not work.missing_blobs

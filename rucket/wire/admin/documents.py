@@ -1,4 +1,4 @@
-"""The JSON documents of the admin API."""
+"""Encodes and decodes the JSON documents of the admin API."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ T = TypeVar("T")
 
 
 def decode_document(body: bytes, record_type: type[T]) -> T:
-    """The document of a request.
+    """Decodes a JSON request body into `record_type`.
 
     Raises:
-        InvalidArgument: it isn't understood.
+        InvalidArgument: the body is not valid JSON of that type.
     """
     try:
         return msgspec.json.decode(body, type=record_type)
@@ -28,5 +28,5 @@ def decode_document(body: bytes, record_type: type[T]) -> T:
 
 
 def json_response(value: object, status: int = 200) -> Response:
-    """An answer."""
+    """Builds a JSON response."""
     return Response(msgspec.json.encode(value), status_code=status, media_type=JSON)

@@ -1,4 +1,4 @@
-"""The part of the admin API about replicating regions, as JSON under ``/_geo``."""
+"""The admin API for multi-region replication, under ``/_geo``."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ class _Restore(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class GeoAdmin:
-    """The requests."""
+    """The handlers for the ``/_geo`` routes."""
 
     def __init__(self, gateway: Gateway) -> None:
         self._gateway = gateway
 
     def routes(self) -> list[Route]:
-        """The routes of these requests."""
+        """Returns the ``/_geo`` routes."""
         return [
             Route("/_geo/status", self._status, methods=["GET"]),
             Route("/_geo/join", self._join, methods=["POST"]),

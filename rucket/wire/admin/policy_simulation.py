@@ -1,5 +1,5 @@
-"""Simulates the authorisation of a request, by the evaluator that decides on real ones, with
-conditions as they would be.
+"""Simulates the authorization of a request, using the same evaluator and condition values as a real
+request.
 """
 
 from __future__ import annotations
@@ -37,9 +37,9 @@ class Simulation(msgspec.Struct, forbid_unknown_fields=True):
     """A simulated request.
 
     Attributes:
-        user: the requester; empty for an anonymous one.
-        headers, query: further ones of the request, for conditions on them.
-        policy: a document that takes the place of the bucket's; None for its own.
+        user: the requester. Empty for an anonymous request.
+        headers, query: extra headers and query parameters, for policy conditions that test them.
+        policy: a policy to evaluate instead of the bucket's policy, or None.
     """
 
     action: str
@@ -55,11 +55,10 @@ class Simulation(msgspec.Struct, forbid_unknown_fields=True):
 
 
 def simulate(gateway: Gateway, wanted: Simulation) -> dict[str, object]:
-    """The decision, and its reason.
+    """Returns the authorization decision and its reason.
 
     Raises:
-        InvalidArgument, NoSuchBucket, NoSuchUser, MalformedPolicy: the simulated request isn't
-            valid.
+        InvalidArgument, NoSuchBucket, NoSuchUser, MalformedPolicy: the simulation is invalid.
     """
     names = {action.lower(): action for action in ACTIONS}
     action = names.get(wanted.action.lower())
@@ -90,7 +89,7 @@ def simulate(gateway: Gateway, wanted: Simulation) -> dict[str, object]:
 
 
 def _request(gateway: Gateway, wanted: Simulation) -> S3Request:
-    """The request, signed by its header at this moment."""
+    """Builds the request as if it had just been signed with an Authorization header."""
     now_ms = gateway.clock.wall_ms()
     requester, headers = ANONYMOUS, {}
     if wanted.user:

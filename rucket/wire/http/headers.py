@@ -1,8 +1,8 @@
-"""Headers that describe an object: content headers, lengths, digests and overrides.
+"""Parses the headers that describe an object: content headers, lengths, digests and overrides.
 
-Names are lower case, values latin-1 text, one character for one byte, as the HTTP server hands them
-over; content headers are kept and sent back byte for byte. User metadata is in
-``rucket.wire.s3.protocol.user_metadata``. Source: S3 API Reference, "PutObject" and "GetObject".
+The HTTP server provides lowercase names and latin-1 values, with a character per byte. Content
+headers are stored and returned byte for byte. ``rucket.wire.s3.protocol.user_metadata`` handles
+user metadata. Source: S3 API Reference, "PutObject" and "GetObject".
 """
 
 from __future__ import annotations
@@ -49,13 +49,13 @@ _OVERRIDES = {
 
 
 def collect_content_headers(headers: Mapping[str, str]) -> dict[str, str]:
-    """The headers stored with an object and sent back on GET, by lower-case name.
+    """Returns the headers that are stored with an object and returned by GET, by lowercase name.
 
-    ``content-encoding`` loses ``aws-chunked``, which frames the request and isn't the object's;
-    an absent or empty ``content-type`` becomes S3's default.
+    ``aws-chunked`` is removed from ``content-encoding``, because it describes the request's
+    framing. A missing or empty ``content-type`` gets S3's default.
 
     Raises:
-        InvalidRedirectLocation: the redirect of the object's website is no address.
+        InvalidRedirectLocation: the website redirect location is invalid.
     """
     present = sorted(headers.keys() & _KEPT_VERBATIM)
     kept = {name: headers[name] for name in present if headers[name]}
@@ -78,7 +78,7 @@ def _check_redirect_location(location: str) -> None:
 
 
 def strip_aws_chunked(content_encoding: str) -> str:
-    """The codings without ``aws-chunked``, at any position, any number of times."""
+    """Removes every occurrence of ``aws-chunked`` from a list of content codings."""
     if "aws-chunked" not in content_encoding.lower():
         return content_encoding
     codings = [coding.strip(" \t") for coding in content_encoding.split(",")]
@@ -86,16 +86,16 @@ def strip_aws_chunked(content_encoding: str) -> str:
 
 
 def is_aws_chunked(headers: Mapping[str, str]) -> bool:
-    """Whether ``content-encoding`` says that the body is framed."""
+    """Whether ``content-encoding`` includes ``aws-chunked``."""
     return "aws-chunked" in headers.get("content-encoding", "").lower()
 
 
 def response_overrides(parameters: QueryParameters, *, is_anonymous: bool) -> dict[bytes, bytes]:
-    """The ``response-…`` parameters of a GET: headers to replace in the answer.
+    """Returns the response headers that the ``response-…`` parameters of a GET override.
 
     Raises:
-        InvalidRequest: only signed requests may do that.
-        InvalidArgument: the value can't be sent in a header; a line break would end it.
+        InvalidRequest: the request is anonymous.
+        InvalidArgument: a value is not allowed in a header, for example because of a line break.
     """
     overrides: dict[bytes, bytes] = {}
     for name, value in parameters.pairs:
@@ -117,26 +117,28 @@ def response_overrides(parameters: QueryParameters, *, is_anonymous: bool) -> di
 
 
 def is_header_value(value: str) -> bool:
-    """Whether no control character but the tab is in it."""
+    """Whether `value` contains no control characters other than tab."""
     return all(character >= " " or character == "\t" for character in value) and "\x7f" not in value
 
 
 def parse_number(text: str, digits_max: int = 19) -> int | None:
-    """The number that a client writes in digits; None for any other text, and for more digits than
-    `digits_max`: Python refuses to read thousands of them.
+    """Parses a decimal number, or returns None if `text` is not a number of up to `digits_max`
+    digits.
+
+    The limit is needed because Python refuses to convert very long digit strings.
     """
     is_number = text.isascii() and text.isdigit() and len(text) <= digits_max
     return int(text) if is_number else None
 
 
 def parse_content_length(value: str | None, name: str = "Content-Length") -> int | None:
-    """A length in bytes, None when the header isn't there.
+    """Parses a length in bytes. Returns None if the header is absent.
 
     Args:
-        name: of the header; ``x-amz-decoded-content-length`` is read the same way.
+        name: the header's name, such as ``x-amz-decoded-content-length``, for error messages.
 
     Raises:
-        InvalidRequest: it isn't a number of bytes; an empty one isn't either.
+        InvalidRequest: the value is empty or not a number.
     """
     if value is None:
         return None
@@ -147,10 +149,10 @@ def parse_content_length(value: str | None, name: str = "Content-Length") -> int
 
 
 def parse_content_md5(value: str | None) -> bytes | None:
-    """The 16 bytes of ``Content-MD5``, None when the header isn't there.
+    """Decodes ``Content-MD5`` into 16 bytes. Returns None if the header is absent.
 
     Raises:
-        InvalidDigest: it isn't the base64 of an MD5; an empty one isn't either.
+        InvalidDigest: the value is empty or not a base64-encoded MD5 digest.
     """
     if value is None:
         return None

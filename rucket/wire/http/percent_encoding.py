@@ -1,4 +1,4 @@
-"""Percent-encoding, as S3 writes and reads it.
+"""Percent-encoding as S3 uses it.
 
 Source: RFC 3986 §2; S3 API Reference, "UriEncode" in "Signature Calculations".
 """
@@ -38,17 +38,17 @@ def uri_encode(data: bytes, *, keep_slash: bool = False) -> str:
 
 
 def is_unreserved(text: str) -> bool:
-    """Whether `text` stays as it is when it is encoded, slashes kept; XML needs no references for
-    it either.
+    """Whether `text` has only unreserved characters and slashes, and so needs no URL or XML
+    escaping.
     """
     return not text.encode().translate(None, _UNRESERVED_AND_SLASH)
 
 
 def percent_decode(raw: bytes) -> str:
-    """Decode percent-encoded UTF-8; ``+`` stands for itself.
+    """Decode percent-encoded UTF-8. A ``+`` is left unchanged.
 
     Raises:
-        InvalidURI: a percent sign without two hexadecimal digits, or bytes that aren't UTF-8.
+        InvalidURI: an escape sequence is malformed, or the result is not valid UTF-8.
     """
     decoded = raw
     if b"%" in raw:
@@ -62,8 +62,9 @@ def percent_decode(raw: bytes) -> str:
 
 
 def decoded_parameters(raw_query: bytes) -> Iterator[tuple[str, str | None]]:
-    """Names and values of a query in order, decoded byte for byte as latin-1, a plus as a space; a
-    name without ``=`` has None.
+    """Yields the names and values of a query in order, percent-decoded as latin-1.
+
+    A plus sign decodes to a space. A name without ``=`` has the value None.
     """
     for parameter in raw_query.replace(b"+", b" ").split(b"&"):
         if parameter:
@@ -76,5 +77,5 @@ def _latin_1(raw: bytes) -> str:
 
 
 def invalid_uri(raw: bytes) -> InvalidURI:
-    """The error that shows the beginning of ``raw``."""
+    """Builds an InvalidURI error that quotes the start of ``raw``."""
     return InvalidURI(URI=raw[:_SHOWN_BYTES_MAX].decode("latin-1"))

@@ -1,15 +1,15 @@
-"""The target of a request: bucket, key, and the parameters of its query.
+"""Resolves the bucket, key and query parameters of a request.
 
 ::
 
     Host: s3.example.com            /bucket/some/key   path style
     Host: bucket.s3.example.com     /some/key          virtual-host style
-    Host: www.example.org           /some/key          the same, where settings name this host
-    Host: 127.0.0.1:9000            /bucket/some/key   path style: an address has no buckets
+    Host: www.example.org           /some/key          virtual-host style, for a custom domain
+    Host: 127.0.0.1:9000            /bucket/some/key   path style, as for any IP address
 
-The path is split before it is decoded: an encoded slash belongs to the key. Nothing is normalised,
-``//`` and ``..`` are parts of a key like any other. Source: S3 User Guide, "Virtual hosting of
-general purpose buckets".
+The path is split before it is decoded, so an encoded slash belongs to the key. Paths are not
+normalized, so ``//`` and ``..`` are ordinary parts of a key. Source: S3 User Guide, "Virtual
+hosting of general purpose buckets".
 """
 
 from __future__ import annotations
@@ -35,13 +35,13 @@ _REMEMBERED_PARAMETER_LENGTH_MAX = 256
 
 
 class RequestTarget(msgspec.Struct, frozen=True):
-    """The target of a request. A Struct, because one is made for every request.
+    """The target of a request. A Struct, because it is allocated for every request.
 
     Args:
-        bucket: as given, not checked for being a possible name; None for the service itself.
-        key: None for the bucket itself.
-        is_virtual_host: the bucket came from the host.
-        is_control: the request is one of the S3 Control API.
+        bucket: the unvalidated bucket name, or None for a service-level request.
+        key: the object key, or None for a bucket-level request.
+        is_virtual_host: whether the bucket came from the Host header.
+        is_control: whether the request is for the S3 Control API.
     """
 
     bucket: str | None
@@ -51,18 +51,20 @@ class RequestTarget(msgspec.Struct, frozen=True):
 
 
 class NamedBucket(NamedTuple):
-    """The bucket that a host names: that of S3, or its website."""
+    """The bucket that a host name addresses, through either the S3 API or its website."""
 
     name: str
     is_website: bool
 
 
 class QueryParameters(dict[str, str]):
-    """The query: names to values. A name without a value has an empty one; of a repeated name the
-    first value counts, and ``single`` refuses.
+    """Maps query parameter names to values.
+
+    A name without a value maps to an empty string. For a repeated name, the mapping holds the first
+    value and ``single`` raises an error.
 
     Attributes:
-        pairs: all names and values in their order.
+        pairs: all names and values in their original order.
     """
 
     __slots__ = ("pairs",)
@@ -72,14 +74,14 @@ class QueryParameters(dict[str, str]):
         self.pairs = pairs
 
     def get_all(self, name: str) -> list[str]:
-        """Every value of ``name`` in order."""
+        """Returns every value of ``name`` in order."""
         return [value for candidate, value in self.pairs if candidate == name]
 
     def single(self, name: str) -> str | None:
-        """The only value of ``name``, None when it isn't there.
+        """Returns the only value of ``name``, or None if the parameter is absent.
 
         Raises:
-            InvalidArgument: it is given more than once, and so ambiguous.
+            InvalidArgument: the parameter is repeated.
         """
         if name not in self:
             return None
@@ -97,21 +99,21 @@ NO_PARAMETERS = QueryParameters(())
 
 
 def resolve_target(host: str, raw_path: bytes, names: HostNames) -> RequestTarget:
-    """Find bucket and key.
+    """Resolves the bucket and key of a request.
 
     Args:
         host: the ``Host`` header, with or without a port.
-        raw_path: as on the request line, percent-encoded.
+        raw_path: the percent-encoded path from the request line.
 
     Raises:
-        InvalidURI: the path isn't one, or its bytes aren't percent-encoded UTF-8.
-        KeyTooLongError: the key has more than 1,024 bytes.
+        InvalidURI: the path is malformed or is not percent-encoded UTF-8.
+        KeyTooLongError: the key is longer than 1,024 bytes.
     """
     return resolve_path(raw_path, bucket_of_host(host, names))
 
 
 def resolve_path(raw_path: bytes, named: NamedBucket | None) -> RequestTarget:
-    """The same where it is known which bucket the host names, if it does."""
+    """Like `resolve_target`, for a Host header that has already been resolved."""
     if raw_path[:1] != b"/":
         raise invalid_uri(raw_path)
     if named is not None:
@@ -125,10 +127,10 @@ def resolve_path(raw_path: bytes, named: NamedBucket | None) -> RequestTarget:
 
 
 def parse_query(raw_query: bytes) -> QueryParameters:
-    """Read a query. ``+`` is a space there, as in forms; in a path it stands for itself.
+    """Parses a query string. Unlike in a path, ``+`` decodes to a space.
 
     Raises:
-        InvalidURI: a name or value isn't percent-encoded UTF-8, or there are too many of them.
+        InvalidURI: a name or value is not percent-encoded UTF-8, or there are too many parameters.
     """
     if not raw_query:
         return NO_PARAMETERS
@@ -161,16 +163,18 @@ def _key(raw_key: bytes) -> ObjectKey | None:
 
 
 def bucket_of_host(host: str, names: HostNames) -> NamedBucket | None:
-    """The bucket that a ``Host`` header names; None where the path does."""
-    # Any client can have texts remembered, so long ones aren't.
+    """Returns the bucket that a ``Host`` header addresses, or None for a path-style request."""
+    # Clients control the cache keys, so long values are not cached.
     if len(host) > _REMEMBERED_HOST_LENGTH_MAX:
         return _find_bucket_of_host(host, names)
     return _remembered_bucket_of_host(host, names)
 
 
 def _find_bucket_of_host(host: str, names: HostNames) -> NamedBucket | None:
-    """A host that settings name as a whole names its bucket; else the longest domain above it
-    counts, and the bucket is the part in front.
+    """Matches a host against the configured domains.
+
+    An exact match of a custom domain is itself the bucket name. Otherwise, the longest matching
+    domain suffix applies, and the part before it is the bucket name.
     """
     name = host.lower()
     if name[-1:] != "]":

@@ -1,4 +1,4 @@
-"""The four ways S3 writes a moment, to and from milliseconds since the epoch (UTC).
+"""Converts between S3's timestamp formats and milliseconds since the Unix epoch (UTC).
 
 ::
 
@@ -7,8 +7,8 @@
     ISO 8601 basic 20130524T000000Z                  x-amz-date
     RFC 850, asctime, RFC 5322 with a numeric zone   read, never written
 
-S3 shows a modification time in whole seconds everywhere, so that a header and a listing agree;
-formatting truncates. Reads no clock.
+S3 reports modification times in whole seconds everywhere, so that headers and listings agree.
+Formatting therefore truncates. This module reads no clock.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _LENIENT_FORMATS = (
 )
 
 
-# A listing formats a thousand moments, many of them in the same second.
+# A listing formats a thousand timestamps, many of which are in the same second.
 @lru_cache(maxsize=4096)
 def _http_minute(minutes: int) -> str:
     days, minute = divmod(minutes, _DAY_MINUTES)
@@ -63,23 +63,23 @@ def _iso_second(seconds: int) -> str:
 
 
 def format_http_date(timestamp_ms: int) -> str:
-    """``Fri, 24 May 2013 00:00:00 GMT``."""
+    """Formats a timestamp as ``Fri, 24 May 2013 00:00:00 GMT``."""
     minutes, remainder_ms = divmod(timestamp_ms, _MINUTE_MS)
     return f"{_http_minute(minutes)}{remainder_ms // _SECOND_MS:02d} GMT"
 
 
 def format_iso8601(timestamp_ms: int) -> str:
-    """``2013-05-24T00:00:00.000Z``, the milliseconds always zero as in S3's documents."""
+    """Formats a timestamp as ``2013-05-24T00:00:00.000Z``, with zero milliseconds as in S3."""
     return _iso_second(timestamp_ms // _SECOND_MS)
 
 
 def format_exact_iso8601(timestamp_ms: int) -> str:
-    """``2013-05-24T00:00:00.123Z``, for times that clients wait for."""
+    """Formats a timestamp as ``2013-05-24T00:00:00.123Z``, for deadlines that clients wait for."""
     return f"{format_iso8601(timestamp_ms)[:-4]}{timestamp_ms % _SECOND_MS:03d}Z"
 
 
 def format_basic(timestamp_ms: int) -> str:
-    """``20130524T000000Z``."""
+    """Formats a timestamp as ``20130524T000000Z``."""
     return format_iso8601(timestamp_ms).replace("-", "").replace(":", "").replace(".000", "")
 
 
@@ -90,11 +90,11 @@ def _basic_day_ms(day: str) -> int:
 
 
 def parse_basic(text: str) -> int | None:
-    """Milliseconds of ``YYYYMMDDTHHMMSSZ``, None when ``text`` is anything else."""
+    """Parses ``YYYYMMDDTHHMMSSZ`` into milliseconds. Returns None for any other string."""
     return _parse_basic(text) if len(text) == _BASIC_LENGTH else None
 
 
-# Requests signed in the same second have the same text.
+# Requests that are signed in the same second have the same string.
 @lru_cache(maxsize=256)
 def _parse_basic(text: str) -> int | None:
     if text[8] != "T" or text[15] != "Z" or not text.isascii():
@@ -111,10 +111,10 @@ def _parse_basic(text: str) -> int | None:
 
 
 def parse_http_date(text: str) -> int | None:
-    """Milliseconds of a date in a header, None when it isn't one (a condition is then ignored).
+    """Parses a date header into milliseconds, or returns None so that the condition is ignored.
 
-    The format every client sends is read by position; the obsolete ones of RFC 9110, numeric
-    zones and ISO 8601 take the slow way.
+    The standard format has a fast path. The obsolete RFC 9110 formats, numeric zones and ISO 8601
+    use a slower parser.
     """
     moment = _parse_imf_fixdate(text)
     return _parse_leniently(text) if moment is None else moment
@@ -138,7 +138,7 @@ def _parse_imf_fixdate(text: str) -> int | None:
 
 
 def _with_clock(day_ms: int, hour: int, minute: int, second: int) -> int | None:
-    """``second`` may be 60: a leap second is no reason to refuse a client."""
+    """Adds a time of day to `day_ms`. ``second`` may be 60, to allow for leap seconds."""
     if hour >= 24 or minute >= 60 or second > 60:  # noqa: PLR2004 -- the clock
         return None
     return day_ms + ((hour * 60 + minute) * 60 + second) * _SECOND_MS
@@ -152,7 +152,7 @@ def _parse_leniently(text: str) -> int | None:
             moment = datetime.strptime(text, date_format)  # noqa: DTZ007 -- UTC just below
             if moment.tzinfo is None:
                 moment = moment.replace(tzinfo=UTC)
-            # In UTC, where it may be in a year that no date has.
+            # The conversion to UTC can move the year out of range.
             return int(moment.astimezone(UTC).timestamp() * _SECOND_MS)
         except (ValueError, OverflowError):
             continue

@@ -1,16 +1,17 @@
-"""Headers that a URL carries in its query: clients that follow a signed URL send none of their own.
+"""Headers that are passed as query parameters, because users of a presigned URL send no headers.
 
 ::
 
     PUT /bucket/key?x-amz-meta-owner=anna&x-amz-storage-class=STANDARD_IA&X-Amz-Signature=…
 
-Every parameter whose name begins with ``x-amz-``, in upper or lower case, counts as the header of
-that name, and so do the four conditions: ``If-None-Match=*`` keeps followers of the URL from
-replacing an object. In URLs of Signature Version 2 ``content-type`` and ``content-md5`` count, too.
-A header that is sent goes before its parameter, and has to be signed like any other. Parameters
-that describe a body are ignored, as in S3: the SDK for JavaScript signs the checksum of an empty
-one, since it doesn't know the upload. Source: S3 API Reference, "Authenticating Requests: Using
-Query Parameters".
+Every parameter whose name starts with ``x-amz-``, in any case, is treated as the header of that
+name. The same applies to the four conditional headers, so ``If-None-Match=*`` prevents users of the
+URL from overwriting an object. Signature Version 2 URLs can also carry ``content-type`` and
+``content-md5``.
+
+A real header takes precedence over its parameter and must be signed as usual. As in S3, parameters
+that describe the body are ignored, because the JavaScript SDK signs the checksum of an empty body.
+Source: S3 API Reference, "Authenticating Requests: Using Query Parameters".
 """
 
 from __future__ import annotations
@@ -68,18 +69,18 @@ _ORDINARY = frozenset(
         "x-id",
     }
 )
-"""Parameters of nearly every query, which stand for no header."""
+"""Common query parameters that never represent a header."""
 
 
 def carried_headers(raw_query: bytes) -> dict[str, str]:
-    """The parameters that stand for headers, by lower-case name; those of the signature included.
+    """Returns the parameters that represent headers, including the signature parameters.
 
     Returns:
-        Values as those of headers: latin-1 text, one character for one byte.
+        The values by lowercase name, as latin-1 strings with a character per byte.
 
     Raises:
-        InvalidArgument: no header can have such a name or value; a line break in it could pass for
-            another header where they are signed.
+        InvalidArgument: a name or value is not valid in a header. A line break could inject another
+            header into the signed string.
     """
     parameters = [(name.lower(), value or "") for name, value in decoded_parameters(raw_query)]
     is_version_2 = any(name == _VERSION_2 for name, _ in parameters)
@@ -105,16 +106,16 @@ def carried_headers(raw_query: bytes) -> dict[str, str]:
 def with_carried_headers(
     headers: Mapping[str, str], query: QueryParameters, raw_query: bytes
 ) -> Mapping[str, str]:
-    """The headers as they count: those that were sent, and those that the query carries.
+    """Returns the effective headers: the real headers plus the headers carried in the query.
 
     Args:
-        headers: lower-case names; values are latin-1 text, one character for one byte.
-        query: of a request whose signature has been verified.
-        raw_query: the same as it came.
+        headers: the real headers, with lowercase names and latin-1 values.
+        query: the parsed query of a request whose signature has been verified.
+        raw_query: the unparsed query.
 
     Raises:
-        InvalidRequest: a copy would begin like this; S3 wants its source in a header.
-        InvalidArgument: as `carried_headers`.
+        InvalidRequest: the query contains a copy source, which S3 accepts only as a header.
+        InvalidArgument: see `carried_headers`.
     """
     if query.keys() <= _ORDINARY:
         return headers

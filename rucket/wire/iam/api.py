@@ -1,13 +1,12 @@
-"""The IAM API, as far as it is about users below an account, and the one question of STS that every
-tool asks first: who am I?
+"""The user-related subset of the IAM API, and the STS GetCallerIdentity call that most tools make.
 
 ::
 
     POST /            Action=CreateUser&UserName=backup&Version=2010-05-08
 
-Parameters come as a form, answers are XML, and the signature covers the body's hash, which no
-header has. There are no groups, roles and providers: lists of them are empty, and operations that
-make them don't exist. Source: IAM API Reference; AWS Security Token Service API Reference,
+Parameters are form-encoded and responses are XML. The signature covers the hash of the body, which
+is not sent in a header. Rucket has no groups, roles or identity providers, so their lists are empty
+and they cannot be created. Source: IAM API Reference, and AWS Security Token Service API Reference,
 "GetCallerIdentity".
 """
 
@@ -59,11 +58,11 @@ _EVERYWHERE: Final = ("Action", "Version")
 _SENDERS_STATUS_MAX: Final = 499
 
 Value: TypeAlias = "str | bool | dict[str, Value] | list[Value]"
-"""A value that becomes XML: elements by name, or members of a list."""
+"""A value to render as XML. A dict becomes named elements, and a list becomes members."""
 
 
 class _Call:
-    """One request."""
+    """An IAM request in progress."""
 
     def __init__(self, request: S3Request, gateway: Gateway, parameters: Mapping[str, str]) -> None:
         self.gateway = gateway
@@ -73,17 +72,17 @@ class _Call:
         self.action = parameters.get("Action", "")
 
     def text(self, name: str, default: str | None = None) -> str:
-        """A parameter; without a default it has to be there."""
+        """Returns a parameter, which is required unless it has a default."""
         value = self._parameters.get(name) or default
         if value is None:
             raise ValidationError(f"The request must contain the parameter {name}.")
         return value
 
     def authorize(self, resource: str) -> None:
-        """Returns if the sender may do this with something of the account.
+        """Checks that the requester may perform this action on a resource in the account.
 
         Raises:
-            AccessDenied: no policy of theirs allows it, or one denies it.
+            AccessDenied: no policy allows the action, or a policy denies it.
         """
         identity = self.requester.identity
         if identity is None:
@@ -103,11 +102,11 @@ class _Call:
             )
 
     def user(self) -> tuple[User, IamUser]:
-        """The user that the request names, or else its sender, if they may do this with them.
+        """Authorizes and returns the user that the request names, which defaults to the requester.
 
         Raises:
-            AccessDenied: as `authorize`.
-            NoSuchEntity: there is none.
+            AccessDenied: see `authorize`.
+            NoSuchEntity: the user does not exist.
         """
         is_root = self.requester.identity is None
         name = self.text("UserName", "" if is_root else self.requester.name)
@@ -278,7 +277,7 @@ async def _get_policy_version(call: _Call) -> Value:
 def _changing(
     change: Callable[..., Awaitable[None]], *parameters: str
 ) -> Callable[[_Call], Awaitable[Value]]:
-    """An operation that changes a user by these parameters, and has nothing to say."""
+    """Builds an operation that updates a user from `parameters` and returns an empty result."""
 
     async def answer(call: _Call) -> Value:
         user, _ = call.user()
@@ -289,7 +288,7 @@ def _changing(
 
 
 def _nothing(name: str) -> Callable[[_Call], Awaitable[Value]]:
-    """An operation that answers an empty list."""
+    """Builds an operation that returns an empty list."""
 
     async def answer(call: _Call) -> Value:
         call.authorize("*")
@@ -340,23 +339,23 @@ _OPERATIONS: Final[dict[str, tuple[Callable[[_Call], Awaitable[Value]], str]]] =
     "UpdateAccessKey": (_update_access_key, "UserName AccessKeyId Status"),
     "UpdateUser": (_update_user, "UserName NewPath NewUserName"),
 }
-"""By action: its function, and the parameters that it takes."""
+"""The handler and the accepted parameters of each action."""
 
 UNKNOWN: Final = "UnknownAction"
 OPERATIONS: Final = _OPERATIONS.keys() | {UNKNOWN}
 
 
 def operation_of(form: Mapping[str, str]) -> str:
-    """The operation of a request, for logs and metrics: one of `OPERATIONS`."""
+    """Returns the name in `OPERATIONS` that identifies a request in logs and metrics."""
     action = form.get("Action", "")
     return action if action in _OPERATIONS else UNKNOWN
 
 
 def read_form(body: bytes) -> dict[str, str]:
-    """The parameters of a request.
+    """Parses the parameters of a request.
 
     Raises:
-        ValidationError: it isn't a form.
+        ValidationError: the body is not a valid form.
     """
     try:
         return dict(parse_query(body))
@@ -365,10 +364,10 @@ def read_form(body: bytes) -> dict[str, str]:
 
 
 async def answer(request: S3Request, gateway: Gateway, form: Mapping[str, str]) -> S3Response:
-    """Carries a request out.
+    """Executes an IAM or STS request.
 
     Raises:
-        S3Error: why not.
+        S3Error: the request failed.
     """
     if request.requester.is_anonymous:
         raise MissingAuthenticationToken
@@ -377,7 +376,8 @@ async def answer(request: S3Request, gateway: Gateway, form: Mapping[str, str]) 
         raise InvalidAction(f"There is no operation {call.action or 'without a name'} here.")
     run, parameters = _OPERATIONS[call.action]
     if unknown := {name.partition(".")[0] for name in form} - {*parameters.split(), *_EVERYWHERE}:
-        # A request for a permissions boundary, say, must not make a user without one.
+        # Reject unknown parameters. Ignoring a permissions boundary, for example, would create an
+        # unrestricted user.
         raise ValidationError(f"{call.action} takes no {min(unknown)} here.")
     result = _element(f"{call.action}Result", await run(call))
     metadata = _element("ResponseMetadata", {"RequestId": request.request_id})
@@ -386,7 +386,7 @@ async def answer(request: S3Request, gateway: Gateway, form: Mapping[str, str]) 
 
 
 def error_response(error: S3Error, request_id: str) -> S3Response:
-    """The answer to a request that can't be carried out."""
+    """Formats an error as an IAM error response."""
     if isinstance(error, InvalidAccessKeyId):
         error = InvalidClientTokenId()
     status = status_of(error)

@@ -1,7 +1,8 @@
-"""The service by which replicating regions send each other their changes.
+"""The HTTP service that receives changes from other regions.
 
-Its messages are in `rucket.model.region_messages`; its client is `rucket.net.region_client`, and
-`rucket.service.geo` applies the changes. Every client has shown a certificate of the deployment.
+`rucket.model.region_messages` defines the messages, `rucket.net.region_client` is the client, and
+`rucket.service.geo` applies the changes. Every caller has already authenticated with a certificate
+of the deployment.
 """
 
 from __future__ import annotations
@@ -62,7 +63,7 @@ _PIECE = re.compile(rf"/uploads/([0-9a-f]{{48}})/({_ID})/([0-9]{{1,5}})")
 
 
 class _RefusedError(Exception):
-    """A request that is refused with a status and a reason."""
+    """Rejects a request with an HTTP status and a reason."""
 
     def __init__(self, status: HTTPStatus, reason: str) -> None:
         super().__init__(reason)
@@ -70,10 +71,10 @@ class _RefusedError(Exception):
 
 
 class RegionsApp:
-    """The ASGI application.
+    """The ASGI application for requests from other regions.
 
     Args:
-        s3: answers clients' requests that another region hands on.
+        s3: the application that handles forwarded client requests.
     """
 
     def __init__(self, gateway: Gateway, s3: Application) -> None:
@@ -84,7 +85,7 @@ class RegionsApp:
         self._held_bytes = 0
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Answers a request."""
+        """Handles a request."""
         headers = dict(scope["headers"])
         if _FORWARDED in headers:
             forwarded = headers[_FORWARDED].decode("latin-1")
@@ -172,7 +173,7 @@ class RegionsApp:
             raise RegionRefusesError("it hasn't joined: run rucket geo join there")
 
     async def _read(self, scope: Scope, receive: Receive) -> bytearray:
-        """The body, if there is room for it."""
+        """Reads the request body, if it fits within the size and memory limits."""
         text = next((value for name, value in scope["headers"] if name == b"content-length"), b"")
         size_bytes = int(text) if bytes(text).isdigit() else -1
         if not 0 <= size_bytes <= max(MESSAGE_SIZE_BYTES_MAX, PIECE_SIZE_BYTES_MAX) + 16:

@@ -1,14 +1,14 @@
-"""The service by which the nodes of a cluster keep copies of each other's blobs.
+"""The HTTP service through which cluster nodes store and read each other's blob replicas.
 
-Its messages are in `rucket.model.copy_messages`, its client is `rucket.net.replica_client`.
+`rucket.model.copy_messages` defines the messages, and `rucket.net.replica_client` is the client.
 
 ::
 
-    PUT ── piece ── written off the loop ── piece ── … ── CRC32C fits? ── synced ──> 200
-              └── broken off, damaged, no room ──> nothing is left of it
+    PUT ── piece ── written off the loop ── piece ── … ── CRC32C matches? ── synced ──> 200
+             └── interrupted, corrupt or out of space ──> the partial blob is discarded
 
-Every client has shown a certificate of the cluster. Its requests are bounded all the same. The
-service asks no other node for anything, so that two nodes never wait for each other.
+Every caller has authenticated with a cluster certificate, but requests are still size-limited. The
+service never calls another node, so two nodes cannot deadlock.
 """
 
 from __future__ import annotations
@@ -63,16 +63,16 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 BLOB_SIZE_BYTES_MAX: Final = 6 * 1024**3
-"""More than the largest body, encrypted, takes."""
+"""Larger than the maximum request body after encryption."""
 
 BATCH_MEMORY_BYTES_MAX: Final = 8 * BATCH_SIZE_BYTES_MAX
 IDLE_S_MAX: Final = 60 * 60.0
-"""A node passes on its client's bytes, which may be as slow as `server.body_idle_timeout_s` allows.
-If the node fails, it or its system breaks the connection off.
+"""A peer relays its client's upload, which may be as slow as `server.body_idle_timeout_s` allows.
+If the peer fails, it or its kernel closes the connection.
 """
 
 SMALL_IDLE_S_MAX: Final = 10.0
-"""For small messages, which are sent at once."""
+"""The idle timeout for small messages, which are sent all at once."""
 
 _RANGE = re.compile(rb"bytes=(\d{1,15})-(\d{1,15})")
 _LOG = re.compile(r"/log/(\d{1,19})")
@@ -80,7 +80,7 @@ _ID = re.compile(rb"[0-9a-f]{%d}" % (2 * ID_SIZE_BYTES))
 
 
 class _RefusedError(Exception):
-    """A request that is refused with a status and a reason."""
+    """Rejects a request with an HTTP status and a reason."""
 
     def __init__(self, status: HTTPStatus, reason: str) -> None:
         super().__init__(reason)
@@ -96,18 +96,18 @@ async def _permit_all(blob_ids: Sequence[BlobId]) -> removal.Permit:
 
 
 class CopiesApp:
-    """The ASGI application.
+    """The ASGI application for replica requests.
 
     Args:
-        store: the blobs of this node alone.
-        tasks: with threads of their own: those of requests wait for other nodes, which may be
-            waiting for us.
-        floor_hlc: the read floor of this node. Blocks.
-        report: the report of this node, which includes its backlog. Blocks.
-        room: how full its devices are. Blocks.
-        log: the records of its log behind one. Blocks, and raises LogPositionLostError where they
-            aren't here.
-        jobs: how its background jobs are. Blocks.
+        store: the blobs stored on this node.
+        tasks: a dedicated thread pool. Request threads wait for peers, which may be waiting for
+            this service.
+        floor_hlc: returns this node's garbage collection watermark. Blocks.
+        report: returns this node's report, which includes its backlog. Blocks.
+        room: returns the usage of this node's devices. Blocks.
+        log: returns the log records after a sequence number. Blocks, and raises
+            LogPositionLostError if they are unavailable.
+        jobs: returns the status of this node's background jobs. Blocks.
         permit_deletion: decides which of the blobs in a delete request are deleted.
     """
 
@@ -133,7 +133,7 @@ class CopiesApp:
         self._batch_bytes = 0
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Answers a request."""
+        """Handles a request."""
         headers: HeaderPairs = []
         try:
             status, headers, body = await self._answer(scope, receive)
@@ -198,12 +198,12 @@ class CopiesApp:
             case _:
                 raise _RefusedError(HTTPStatus.METHOD_NOT_ALLOWED, "there is no such request")
 
-    # --- questions
+    # --- queries
 
     async def _of_each(
         self, blob_ids: Sequence[BlobId], work: Callable[[list[BlobId]], list[T]]
     ) -> list[T]:
-        """The result of `work` for each blob, on the threads of their devices."""
+        """Runs `work` on each device's threads and returns the result for each blob."""
         by_device: dict[int, list[BlobId]] = {}
         for blob_id in blob_ids:
             by_device.setdefault(self._store.device_of(blob_id), []).append(blob_id)
@@ -255,7 +255,7 @@ class CopiesApp:
         finally:
             reader.close()
 
-    # --- copies that come
+    # --- incoming replicas
 
     async def _take_batch(self, scope: Scope, receive: Receive) -> None:
         size_bytes = _announced_size_bytes(scope, BATCH_SIZE_BYTES_MAX)
@@ -304,21 +304,21 @@ async def _give_up(
 
 
 class _IncomingCopy:
-    """A blob that comes in, followed by its CRC32C. The calls block, and come one after the
-    other.
-    """
+    """Receives a blob followed by its CRC32C. The methods block and are called sequentially."""
 
     def __init__(self, store: CopyStore, blob_id: BlobId, size_bytes: int | None) -> None:
         self._store = store
         self._blob_id = blob_id
         self._size_bytes = size_bytes
         self._writer: BlobWriter | None = None
-        self._end = b""  # the last bytes that came: the blob's, unless nothing follows
+        self._end = b""  # the last bytes received, which may be the checksum
         self._written_bytes = 0
         self._crc = 0
 
     def take(self, piece: bytes | bytearray, is_last: bool) -> None:  # noqa: FBT001 - a port calls it
-        """Writes bytes that surely belong to the blob; with the last ones, finishes it verified."""
+        """Writes the bytes known to be blob data. On the last piece, verifies and finishes the
+        blob.
+        """
         if self._writer is None:
             self._writer = self._store.take_copy(self._blob_id, self._size_bytes)
         if len(piece) < CRC.size:
@@ -343,7 +343,7 @@ class _IncomingCopy:
         writer.write(data)
 
     def abort(self) -> None:
-        """Leaves nothing behind."""
+        """Discards the partial blob."""
         if self._writer is not None:
             self._writer.abort()
 
@@ -376,7 +376,7 @@ async def _read_ids(tasks: Tasks, scope: Scope, receive: Receive) -> list[BlobId
 
 
 async def _read_whole(tasks: Tasks, receive: Receive) -> bytearray:
-    """A body whose size is known to be small enough."""
+    """Reads a whole body whose size has already been checked."""
     body = bytearray()
     is_last = False
     while not is_last:
@@ -388,7 +388,7 @@ async def _read_whole(tasks: Tasks, receive: Receive) -> bytearray:
 async def _next_piece(
     tasks: Tasks, receive: Receive, idle_s_max: float
 ) -> tuple[bytes | bytearray, bool]:
-    """The next piece of a body, and whether it is the last one."""
+    """Returns the next piece of a body and whether it is the last piece."""
     try:
         message = await tasks.within(idle_s_max, receive())
     except TimeoutError as error:

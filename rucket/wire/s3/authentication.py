@@ -1,8 +1,8 @@
-"""Authentication: from the signature of a request to its user.
+"""Authenticates a request by its signature.
 
-Header or query, parsed and verified by `rucket.wire.sigv4`, or by `rucket.wire.sigv2` for clients
-that still sign that way; the secret in between comes from `rucket.service.identity.users`. A
-request that claims nothing is anonymous: its permissions are for the operation to decide.
+`rucket.wire.sigv4` or `rucket.wire.sigv2` parses the signature from the header or query,
+`rucket.service.identity.users` provides the secret, and the signature is then verified. An unsigned
+request is anonymous, and the operation decides whether to allow it.
 """
 
 from __future__ import annotations
@@ -31,15 +31,15 @@ if TYPE_CHECKING:
 
 
 ACCOUNT_SERVICES: Final = frozenset({"iam", "sts"})
-"""The services in the signatures of requests about accounts."""
+"""The service names that IAM and STS requests are signed for."""
 
 
 class Authenticated(msgspec.Struct, frozen=True):
-    """The requester of a request. A Struct, because one is made for every request.
+    """The authenticated sender of a request. A Struct, because it is allocated for every request.
 
     Attributes:
-        context: frames and verifies the body; None where the request declares nothing.
-        access_key_id: for the access log; empty for anonymous requests.
+        context: used to decode and verify the body. None if the request declares no payload hash.
+        access_key_id: the key for the access log. Empty for anonymous requests.
     """
 
     requester: Requester
@@ -50,15 +50,15 @@ class Authenticated(msgspec.Struct, frozen=True):
 def authenticate(
     gateway: Gateway, request: SignedRequest, now_ms: int, host_bucket: str = ""
 ) -> Authenticated:
-    """Finds the requester of a request that has just come.
+    """Authenticates an incoming request.
 
     Args:
-        host_bucket: the bucket that the Host header names, which Signature Version 2 signs.
+        host_bucket: the bucket in the Host header, which Signature Version 2 signs.
 
     Raises:
         InvalidAccessKeyId: no user has the access key.
-        InvalidToken: a session token comes with it, but no access key here is a temporary one.
-        S3Error: the claim is malformed, outdated or wrong.
+        InvalidToken: the request has a session token, but Rucket issues no temporary credentials.
+        S3Error: the signature is malformed, expired or wrong.
     """
     if version_2.is_claimed(request):
         return _authenticate_by_version_2(gateway, request, now_ms, host_bucket)
@@ -73,10 +73,10 @@ def authenticate(
 def authenticate_account(
     gateway: Gateway, request: SignedRequest, body_sha256: str, now_ms: int
 ) -> Authenticated:
-    """The same of a request that is about accounts (`rucket.wire.iam.api`), whose body is known.
+    """Authenticates an IAM or STS request (`rucket.wire.iam.api`), whose body hash is known.
 
     Raises:
-        InvalidAccessKeyId, InvalidToken, S3Error: as `authenticate`.
+        InvalidAccessKeyId, InvalidToken, S3Error: see `authenticate`.
     """
     if "authorization" not in request.headers:
         return Authenticated(ANONYMOUS, None, "")
@@ -109,8 +109,8 @@ def _credentials(gateway: Gateway, access_key_id: str, security_token: str | Non
 
 
 def _context_without_signature(headers: Mapping[str, str]) -> SigningContext | None:
-    """The body of an anonymous request, or of one signed by version 2, may be framed and hashed,
-    but there is no key to sign chunks with.
+    """Builds the body context for an anonymous or Signature Version 2 request. Such a body may be
+    chunked and hashed, but there is no key for chunk signatures.
     """
     declared = headers.get("x-amz-content-sha256")
     if declared is None:

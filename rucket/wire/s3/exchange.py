@@ -1,7 +1,7 @@
-"""One request and its response, on their way through the application.
+"""The ASGI state of a request and its response, independent of any S3 operation.
 
-Knows ASGI and nothing of S3: sees to it that a client gets its answer whole, or learns that it
-isn't whole, and that no work goes on for a client that has left.
+This module ensures that a client either receives a complete response or can detect that it is
+incomplete. It also stops work for clients that have disconnected.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from rucket.wire.s3.protocol.request_observer import DeletedKey
 
 DISCARDED_BYTES_MAX = 16 * 1024 * 1024
-"""How much of a body is read before an early answer, so that the client comes to reading it."""
+"""How much of a body is drained before an early response, so that the client reads the response."""
 
 DISCARDING_S_MAX = 5.0
 
@@ -34,27 +34,27 @@ _CONTENT_LENGTH = b"content-length"
 
 
 class Exchange:
-    """One request and its response.
+    """A request and its response.
 
     Attributes:
-        operation, bucket, access_key_id, requester_id, error_code, status, deleted, form_key: facts
-            for the report, as they become known.
-        started_s: when it began, by a clock that only ever goes on.
-        turnaround_s: until the answer began; 0 if it never did.
-        response_bytes: of the body, as far as it was sent.
-        discarded_bytes_max: how much of an unwanted body is read, so that the client sees the
-            answer.
-        is_admitted: whether it counts as a request in flight.
-        is_for_control: whether it is a request of the S3 Control API.
-        is_for_website: whether a browser wants a page, and no document of S3.
-        host_bucket: the bucket that the Host header names. Empty for a path-style request.
-        bucket_region: the region of its bucket; empty where it has none.
+        operation, bucket, access_key_id, requester_id, error_code, status, deleted, form_key:
+            values for the request report, set as they become known.
+        started_s: the start time on the monotonic clock.
+        turnaround_s: the time until the response started, or 0 if it never started.
+        response_bytes: the number of body bytes sent so far.
+        discarded_bytes_max: how much of an unwanted body is drained, so that the client sees the
+            response.
+        is_admitted: whether the request counts as in flight.
+        is_for_control: whether the request is for the S3 Control API.
+        is_for_website: whether the request is for a website page instead of the S3 API.
+        host_bucket: the bucket in the Host header. Empty for a path-style request.
+        bucket_region: the region of the request's bucket. Empty if there is no bucket.
         remote: the client's address.
-        cipher_suite, tls_version: of the connection; empty without TLS.
-        closes_connection: whether this is the last answer on its connection.
+        cipher_suite, tls_version: the connection's TLS parameters. Empty without TLS.
+        closes_connection: whether this is the last response on the connection.
     """
 
-    # Set where there is something to say: most requests change few of them.
+    # Class-level defaults save work, because most requests set only a few of these.
     operation = "Unknown"
     bucket: str | None = None
     access_key_id = ""
@@ -96,7 +96,7 @@ class Exchange:
 
     @property
     def target(self) -> str:
-        """Path and query as they came, for logs."""
+        """The raw path and query, for logs."""
         raw = self.raw_path + b"?" + self.raw_query if self.raw_query else self.raw_path
         return raw.decode("latin-1")
 
@@ -104,9 +104,9 @@ class Exchange:
         """Sends the response.
 
         Raises:
-            ClientGoneError: the client didn't wait for all of it.
-            Exception: raised by the iterator of the body; the client sees a broken connection,
-                since the headers have promised more bytes.
+            ClientGoneError: the client disconnected before the response was complete.
+            Exception: the body iterator failed. The client sees a broken connection, because the
+                headers announced more bytes.
         """
         self.status = response.status
         self.answer_headers = response.headers
@@ -144,10 +144,10 @@ class Exchange:
         self.response_bytes = len(body)
 
     async def _discard_rest(self) -> None:
-        """Reads the rest of the client's body, if it is short.
+        """Drains the rest of the request body if it is short.
 
-        The HTTP server closes the connection once it has answered and something is left unread; a
-        client that is sending then may never get to see the answer.
+        The HTTP server closes a connection that has unread input after the response. A client that
+        is still sending might then never see the response.
         """
         try:
             await self._tasks.within(
@@ -163,7 +163,7 @@ class Exchange:
         pieces: AsyncIterator[Buffer],
     ) -> None:
         count = 0
-        # The head leaves with the first piece: a client that is woken for it alone can't do much.
+        # Send the headers with the first piece, to avoid waking the client for the headers alone.
         message: Message = {"type": "http.response.start", "status": status, "headers": headers}
         try:
             async for piece in pieces:
@@ -172,7 +172,7 @@ class Exchange:
                 self.response_bytes += len(piece)
                 count += 1
                 if count % _PIECES_PER_TURN == 0:
-                    await self._tasks.sleep(0)  # or a quick client would keep others waiting
+                    await self._tasks.sleep(0)  # keeps a fast client from starving other tasks
             await self._send({**message, "body": b"", "more_body": False})
         finally:
             await close_pieces(pieces)
@@ -186,7 +186,7 @@ async def close_pieces(pieces: AsyncIterator[Buffer]) -> None:
 
 
 def _headers(pairs: HeaderPairs) -> dict[str, str]:
-    """Lower-case names; the values of a repeated one joined."""
+    """Decodes the headers, which have lowercase names, and joins the values of repeated headers."""
     headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in pairs}
     if len(headers) < len(pairs):
         headers.clear()
@@ -197,7 +197,7 @@ def _headers(pairs: HeaderPairs) -> dict[str, str]:
 
 
 def _encoded(headers: Sequence[tuple[str, str]]) -> list[tuple[bytes, bytes]]:
-    """One byte a character, as the headers came in; UTF-8 where there are other characters."""
+    """Encodes headers as latin-1, like incoming headers. Other values fall back to UTF-8."""
     try:
         return [(name.encode(), value.encode("latin-1")) for name, value in headers]
     except UnicodeEncodeError:

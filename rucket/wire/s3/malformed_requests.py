@@ -1,4 +1,4 @@
-"""The answer to a head that the HTTP server doesn't understand: an error document all the same.
+"""Builds an S3 error document for a request that the HTTP server could not parse.
 
 Source: S3 API Reference, "Error responses".
 """
@@ -22,7 +22,7 @@ _CODE = "BadRequest"
 
 
 def render_refused_head(status: HTTPStatus, reason: str) -> tuple[HeaderPairs, bytes]:
-    """Headers and body. There is no request id: nothing is known of the request."""
+    """Returns the response headers and body. An unparsed request has no request ID."""
     code = _CODES.get(status, _CODE)
     document = (
         '<?xml version="1.0" encoding="UTF-8"?>\n'

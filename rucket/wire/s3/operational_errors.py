@@ -1,8 +1,8 @@
-"""The answers to clients when an operator has to mend something.
+"""Maps operational errors to client responses.
 
-An error that may pass is 503, so that the client tries again; all others are 500, without details:
-those are in the server's log. An error that isn't in the table is answered as the nearest class
-above it that is.
+A transient error becomes a 503, so that the client retries. Any other error becomes a 500 whose
+details appear only in the server log. An error class that is not in the table uses the entry of its
+nearest base class.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _PASSING: Final[dict[type[errors.OperatingError], str]] = {
 
 
 def passing_answer(error: errors.OperatingError) -> errors.S3Error | None:
-    """The answer to an error that may pass; None for others."""
+    """Returns the S3 error for a transient error, or None for any other error."""
     is_exhausted = isinstance(error, errors.DeviceError) and error.is_exhaustion
     if isinstance(error, errors.OverloadedError) or is_exhausted:
         return errors.SlowDown()

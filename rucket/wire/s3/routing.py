@@ -1,4 +1,4 @@
-"""Routing: the table from method, level and subresource to the operation of a request.
+"""Routes a request to an operation by its method, level and subresource.
 
 ::
 
@@ -6,14 +6,14 @@
                  /bucket        bucket
                  /bucket/key    object
                  /v20180820/…   control: the S3 Control API (`rucket.wire.s3.s3_control`)
+    subresource  a query parameter that selects a different operation: ``?acl``, ``?uploads`` …
 
-    subresource  a query parameter that makes another operation of it: ``?acl``, ``?uploads`` …
+A subresource never falls through to the plain operation, because ``PUT /bucket/key?acl`` must not
+write an object. An unsupported S3 subresource gets NotImplemented. So does any unknown parameter
+without a value, because S3 names new operations that way. Two subresources in a request conflict.
 
-A subresource never falls through to the plain operation: ``PUT /bucket/key?acl`` must not write an
-object. One that S3 has and this server hasn't is NotImplemented, and so is any unknown parameter
-without a value, since that is how S3 names its new operations; two of them conflict. All other
-parameters are for the operation to read or ignore: so are numbers and the like by which pages have
-a browser load a file anew (``logo.png?1766304000``). Source: S3 API Reference, "Operations".
+All other parameters are left to the operation, including cache busters such as
+``logo.png?1766304000``. Source: S3 API Reference, "Operations".
 """
 
 from __future__ import annotations
@@ -81,11 +81,11 @@ if TYPE_CHECKING:
     from rucket.wire.http.request_target import QueryParameters, RequestTarget
 
 PREFLIGHT = "OPTIONS"
-"""The method of a browser's question, which is never signed."""
+"""The method of a CORS preflight, which is never signed."""
 
 _PLAIN = ""  # no subresource
 _READING = frozenset({"GET", "HEAD"})
-_OPERATION_NAME = re.compile("[A-Za-z-]+")  # none has ever had a digit
+_OPERATION_NAME = re.compile("[A-Za-z-]+")  # no S3 subresource contains a digit
 _OBJECT_LAMBDA = "x-amz-request-route"
 
 
@@ -97,7 +97,7 @@ class Level(enum.Enum):
     OBJECT = "object"
     CONTROL = "control"
 
-    __hash__ = object.__hash__  # enum's own hashes the name, in Python; every request is looked up
+    __hash__ = object.__hash__  # Enum's default hash runs Python code on every request
 
 
 _TABLE: dict[tuple[Level, str], dict[str, Route]] = {
@@ -194,7 +194,7 @@ _SUBRESOURCES = {
     | {"annotationName": "annotation", "select-type": "select"},
     Level.CONTROL: {},
 }
-"""By parameter: the subresource that it names, or belongs to."""
+"""Maps each parameter to the subresource that it selects or belongs to."""
 
 _WRITTEN_SUBRESOURCES = {
     Level.SERVICE: _SUBRESOURCES[Level.SERVICE],
@@ -204,8 +204,8 @@ _WRITTEN_SUBRESOURCES = {
     Level.OBJECT: _SUBRESOURCES[Level.BUCKET] | _SUBRESOURCES[Level.OBJECT],
     Level.CONTROL: {},
 }
-"""The same for requests that change something: a subresource of objects never changes the bucket,
-nor the other way round, where a client has left out a key or added one.
+"""The same mapping for writes, which includes the subresources of both levels. A client that omits
+or adds a key by mistake then cannot modify the bucket instead of an object, or the reverse.
 """
 
 _PARAMETERS = _words(
@@ -218,26 +218,27 @@ _PARAMETERS = _words(
     response-content-language response-content-type response-expires
     """
 )
-"""Parameters of operations, which never name another operation, even without a value.
+"""Ordinary parameters, which never select an operation, even without a value.
 
-Names that begin with ``x-amz-`` are parameters, too: of the signature, or headers of a signed URL.
+Names that start with ``x-amz-`` are also ordinary. They are signature parameters or headers in a
+presigned URL.
 """
 
 
 def find_route(
     method: str, target: RequestTarget, query: QueryParameters, headers: Mapping[str, str]
 ) -> Route:
-    """The operation that a request is.
+    """Returns the operation for a request.
 
     Raises:
-        MethodNotAllowed: there is no such operation in S3.
-        OperationNotImplemented: there is, but not here.
-        InvalidArgument: the parameters contradict each other.
+        MethodNotAllowed: S3 has no such operation.
+        OperationNotImplemented: Rucket does not support the operation.
+        InvalidArgument: the parameters conflict.
     """
     if method == PREFLIGHT:
         return _PREFLIGHT
     if _OBJECT_LAMBDA in headers:
-        # Nothing else tells WriteGetObjectResponse from an upload by a form, or from a write.
+        # Only this header distinguishes WriteGetObjectResponse from a form upload or a write.
         raise _not_implemented("WriteGetObjectResponse")
     level = _level(target)
     subresource = _subresource(level, method, query) if query else _PLAIN
@@ -284,7 +285,7 @@ def _subresource(level: Level, method: str, query: QueryParameters) -> str:
 
 
 def _names_an_operation(method: str, name: str) -> bool:
-    """Whether an unknown parameter without a value may be one; where something is written, any."""
+    """Whether an unknown parameter without a value could be a subresource. On writes, any could."""
     if name in _PARAMETERS or name[:6].lower() == "x-amz-":
         return False
     return method not in _READING or _OPERATION_NAME.fullmatch(name) is not None
@@ -295,7 +296,7 @@ def _not_implemented(what: str) -> OperationNotImplemented:
 
 
 def _check_object_parameters(method: str, subresource: str, query: QueryParameters) -> None:
-    """Refuses parameters with which the request would differ from the one that the client means."""
+    """Rejects parameter combinations that would execute a different request than intended."""
     has_part_number = "partNumber" in query
     is_part_upload = method == "PUT" and subresource == "uploadId"
     if has_part_number != is_part_upload and method in ("PUT", "DELETE", "POST"):

@@ -1,4 +1,4 @@
-"""Requests to the S3 Control API, which comes to the same address as S3.
+"""Recognizes S3 Control API requests, which arrive at the same address as S3 requests.
 
 ::
 
@@ -6,8 +6,8 @@
     Host: 123456789012.s3.example.com       the account; path style takes any host
     x-amz-account-id: 123456789012
 
-The account in the host's name is no bucket. Of this API only the tags of buckets are here. Source:
-S3 API Reference, "Amazon S3 Control".
+The account ID in the host name is not a bucket. Only the bucket tagging operations are supported.
+Source: S3 API Reference, "Amazon S3 Control".
 """
 
 from __future__ import annotations
@@ -28,7 +28,9 @@ if TYPE_CHECKING:
     from rucket.model.errors import S3Error
 
 ACCOUNT_ID: Final = "x-amz-account-id"
-"""The account of the resource; every request of this API has it, and none of S3's."""
+"""The header with the resource's account. Every S3 Control request has it, and no S3 request
+does.
+"""
 
 _PREFIX: Final = b"/v20180820/"
 _TAGS: Final = _PREFIX + b"tags/"
@@ -37,18 +39,18 @@ _ANY_ARN: Final = re.compile("arn:[a-z-]+:[a-z0-9-]+:.+")
 
 
 def is_s3_control(raw_path: bytes, headers: Mapping[str, str]) -> bool:
-    """Whether a request is for this API, and not for a bucket or key that is called so."""
+    """Whether a request is for the S3 Control API instead of a bucket or key with the same path."""
     return raw_path.startswith(_PREFIX) and (
         ACCOUNT_ID in headers or raw_path[len(_TAGS) :].startswith((b"arn:", b"arn%3A", b"arn%3a"))
     )
 
 
 def resource_of(raw_path: bytes) -> RequestTarget:
-    """The bucket whose tags a request is about.
+    """Returns the bucket whose tags the request addresses.
 
     Raises:
-        InvalidRequest: the path names no resource.
-        OperationNotImplemented: it isn't about a bucket's tags.
+        InvalidRequest: the path does not contain an ARN.
+        OperationNotImplemented: the request is not for a bucket's tags.
     """
     if not raw_path.startswith(_TAGS):
         raise OperationNotImplemented("Of the S3 Control API there are the tags of buckets alone.")
@@ -62,7 +64,7 @@ def resource_of(raw_path: bytes) -> RequestTarget:
 
 
 def error_response(error: S3Error, request_id: str) -> S3Response:
-    """The answer to a request that can't be carried out; its form isn't that of S3."""
+    """Formats an error in the S3 Control format, which differs from S3's."""
     document = (
         f"<ErrorResponse><Error><Code>{error.code}</Code><Message>{escape(message_of(error))}"
         f"</Message></Error><RequestId>{escape(request_id)}</RequestId></ErrorResponse>"

@@ -1,4 +1,4 @@
-"""The lines of S3's server access log, for owners who have the access to a bucket logged.
+"""Formats S3 server access log lines for buckets that have logging enabled.
 
 ::
 
@@ -6,10 +6,10 @@
     "GET /bucket/key HTTP/1.1" 200 - 2662992 3462992 70 10 "-" "curl/7.15.1" - host-id SigV4
     cipher-suite AuthHeader host TLSv1.2 - - us-east-1
 
-One line a request, and one more for each object that it copies or deletes besides. A client's text
-can't pass for another field or line: quotes and unprintable characters are percent-encoded. Keys
-are encoded twice, but once where many are deleted, as S3 does. Signatures, keys and passwords are
-cut out. Source: S3 User Guide, "Amazon S3 server access log format".
+Each request gets a line, plus a line for each additional object that it copies or deletes. Quotes
+and unprintable characters are percent-encoded, so client input cannot forge a field or a line. As
+in S3, keys are encoded twice, except in DeleteObjects lines. Signatures, secret keys and passwords
+are redacted. Source: S3 User Guide, "Amazon S3 server access log format".
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ _RESOURCES: Final = {
     "RestoreObject": "RESTORE",
     "UploadPart": "PART",
 }
-"""The resources of operations whose names don't have them in S3's words."""
+"""The log resource names that cannot be derived from the operation name."""
 
 _WORDS: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")
 _OBJECT_NAME: Final = re.compile(r"(?:Get|Head|Put|Post|Delete|Rename|Restore)Object(Acl)?$")
@@ -84,7 +84,7 @@ _BUCKET_NAME: Final = re.compile(r"(?:Get|Put|Delete)(?:Bucket)?(\w+?)(?:Configu
 
 
 class ServerAccessLog:
-    """Writes the lines of requests to buckets whose access is logged."""
+    """Formats the log lines for requests to buckets that have logging enabled."""
 
     def __init__(self, gateway: Gateway) -> None:
         self._gateway = gateway
@@ -93,10 +93,10 @@ class ServerAccessLog:
         self._host_id = base64.b64encode(gateway.settings.node_id.encode()).decode()
 
     def lines(self, reports: Sequence[RequestReport]) -> list[bytes]:
-        """The lines of some requests; most have none, which costs one look at the index for all.
+        """Returns the log lines for a batch of requests, using a single index read for the batch.
 
         Raises:
-            OperatingError: the index can't be read.
+            OperatingError: the index cannot be read.
         """
         sources = [
             _copy_source(report) if report.operation in _COPIES else None for report in reports
@@ -132,7 +132,7 @@ class ServerAccessLog:
             host, names = report.headers.get("host", ""), self._gateway.settings.host_names
             key = resolve_target(host, path.encode("latin-1"), names).key
         except S3Error:
-            pass  # it was refused for that; the line has it as it came
+            pass  # the request was rejected for this, so log the raw target
         key = report.form_key or key
         endpoint = "WEBSITE" if report.operation == WEBSITE_OPERATION else "REST"
         resource = _resource(report.operation, has_key=key is not None)
@@ -157,7 +157,9 @@ class ServerAccessLog:
         ]
 
     def _copied_line(self, report: RequestReport, bucket: BucketInfo, source: CopySource) -> str:
-        """The line of a copy's source. Which side of a refused copy was to blame isn't known."""
+        """Formats the line for a copy's source. For a failed copy, it is unknown which side
+        failed.
+        """
         return self._line(
             report,
             bucket,
@@ -176,7 +178,7 @@ class ServerAccessLog:
         )
 
     def _time(self, second: int) -> str:
-        """When a request came: most came in the same second as the one before."""
+        """Formats a request's start time. The result is cached for the current second."""
         if second != self._second:
             moment = datetime.fromtimestamp(second, UTC)
             day = f"{moment.day:02}/{MONTHS[moment.month - 1]}/{moment.year}"
@@ -200,7 +202,7 @@ class ServerAccessLog:
     ) -> str:
         headers = report.headers
         duration_ms = round(report.duration_s * _MS)
-        # How long the body of an upload took to come in isn't known.
+        # The time spent receiving an upload's body is unknown.
         has_body = report.method in _METHODS_WITH_BODY
         turnaround = _NONE if has_body else str(round(report.turnaround_s * _MS))
         signature, authentication = _authentication(report)
@@ -229,8 +231,8 @@ class ServerAccessLog:
             authentication,
             _encoded(headers.get("host", "")).replace(" ", "%20") or _NONE,
             report.tls_version or _NONE,
-            _NONE,  # access points: there are none
-            _NONE,  # whether an ACL was needed isn't known any more
+            _NONE,  # access points are not supported
+            _NONE,  # whether an ACL was required is not recorded
             self._region,
         )
         return " ".join(fields)
@@ -244,7 +246,7 @@ def _copy_source(report: RequestReport) -> CopySource | None:
 
 
 def _resource(operation: str, *, has_key: bool) -> str:
-    """The resource of an operation in S3's logs: ``CORS`` of ``GetBucketCors``."""
+    """Returns the S3 log resource name of an operation, such as ``CORS`` for ``GetBucketCors``."""
     known = _RESOURCES.get(operation)
     if known is not None:
         return known
@@ -259,17 +261,17 @@ def _key(key: str) -> str:
 
 
 def _encoded(text: str) -> str:
-    """Latin-1 text that can stand between quotes."""
+    """Escapes a latin-1 string for use in a quoted field."""
     return _TO_ENCODE.sub(lambda found: f"%{ord(found[0]) & 0xFF:02X}", text[:_TEXT_LENGTH_MAX])
 
 
 def _referer(url: str) -> str:
-    """A link may be a signed one."""
+    """Formats a Referer and redacts its credentials, because it may be a presigned URL."""
     return _encoded(redact_target(_USER_IN_URL.sub("//", url))) or _NONE
 
 
 def _object_size(report: RequestReport) -> str:
-    """The size of the object that was read, or of the bytes that were sent."""
+    """Returns the size of the object that was read, or of the data that was uploaded."""
     if report.status >= _ERRORS:
         return _NONE
     if report.operation in ("PutObject", "UploadPart"):
@@ -284,8 +286,8 @@ def _object_size(report: RequestReport) -> str:
 
 
 def _authentication(report: RequestReport) -> tuple[str, str]:
-    """The version of the signature, and where it was."""
-    if not report.requester_id or report.form_key:  # S3 has no word for forms
+    """Returns the signature version and whether the signature was in a header or the query."""
+    if not report.requester_id or report.form_key:  # S3 defines no value for forms
         return _NONE, _NONE
     claim = report.headers.get("authorization")
     if claim is not None:

@@ -1,15 +1,14 @@
-"""Answers that take long: white space comes until they are there.
+"""Keeps slow responses alive by sending whitespace until the result is ready.
 
 ::
 
-    10 s without an answer ──> 200, the XML declaration
-    every 10 s             ──> a space
-    done, or failed        ──> the document, then spaces up to the announced length
+    no result after 10 s  ──> 200 and the XML declaration
+    every 10 s            ──> a space
+    success or failure    ──> the document, padded with spaces to the announced length
 
-A client or proxy that hears nothing gives up after a minute or so, and the client asks once more
-beside itself. The status has been sent when the work fails: so an error's document may follow a
-200, where SDKs look for it. Source: S3 API Reference, CopyObject, UploadPartCopy and
-CompleteMultipartUpload.
+A client or proxy that receives nothing times out after about a minute, and the client then sends a
+duplicate request. Because the status is sent early, an error document may follow a 200. SDKs expect
+this. Source: S3 API Reference, CopyObject, UploadPartCopy and CompleteMultipartUpload.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ if TYPE_CHECKING:
 
 SILENCE_S_MAX: Final = 10.0
 SIZE_BYTES: Final = 64 * 1024
-"""Of each such answer; HTTP wants to know it before the document does."""
+"""The fixed size of a slow response, which must be announced before the document is known."""
 
 _DOCUMENT_SIZE_BYTES_MAX: Final = 32 * 1024
 _DECLARATION: Final = DECLARATION.encode()
@@ -36,11 +35,13 @@ _DECLARATION: Final = DECLARATION.encode()
 async def answer_in_time(
     tasks: Tasks, work: Coroutine[Any, Any, S3Response], silence_s_max: float
 ) -> S3Response:
-    """The answer that `work` comes to, if it doesn't take long, or one that begins before it.
+    """Returns the response of `work` if it finishes in time, or else a streaming keepalive
+    response.
 
     Args:
-        work: makes answers of errors, too. It ends when the client has left.
-        silence_s_max: how long a client is to hear nothing.
+        work: produces the response, including for errors. It is cancelled if the client
+            disconnects.
+        silence_s_max: the maximum time for which the client receives nothing.
     """
     answer = _ComingAnswer(tasks, work)
     try:
@@ -54,7 +55,7 @@ async def answer_in_time(
 
 
 class _ComingAnswer:
-    """Work that runs by itself, and can be waited for again and again."""
+    """A background task whose response can be awaited repeatedly with a timeout."""
 
     def __init__(self, tasks: Tasks, work: Coroutine[Any, Any, S3Response]) -> None:
         self._tasks = tasks
@@ -64,23 +65,23 @@ class _ComingAnswer:
 
     @property
     def response(self) -> S3Response:
-        """The answer, once it has come."""
+        """The response, once it is ready."""
         return self._responses[0]
 
     async def comes_within(self, seconds: float) -> bool:
-        """Whether the answer is there, at the latest after so long."""
+        """Waits up to `seconds` and returns whether the response is ready."""
         if not self._task.done():
-            self._ended = self._tasks.promise()  # the one before may have been cancelled
+            self._ended = self._tasks.promise()  # the previous promise may have been cancelled
             try:
                 await self._tasks.within(seconds, self._ended)
             except TimeoutError:
                 return False
         if not self._responses:
-            await self._task  # which raises why there won't be one
+            await self._task  # raises the task's exception
         return True
 
     def cancel(self) -> None:
-        """Ends the work, as the client has left."""
+        """Cancels the work because the client has disconnected."""
         self._task.cancel()
 
     async def _run(self, work: Coroutine[Any, Any, S3Response]) -> None:

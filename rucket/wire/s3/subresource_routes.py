@@ -1,8 +1,8 @@
-"""The subresources of a bucket that configure it: for each the operations of GET, PUT and DELETE.
+"""The GET, PUT and DELETE routes for each bucket configuration subresource.
 
-Source: S3 API Reference, the page of each operation. Where a kind isn't there, its GET answers as
-for a bucket that was never configured so, and its PUT isn't implemented, unless it changes nothing.
-``&id`` behind a subresource is for requests that name one configuration of several.
+For an unsupported kind, GET responds as for an unconfigured bucket, and PUT returns NotImplemented
+unless it would change nothing. A subresource with the suffix ``&id`` handles requests for a
+specific configuration ID. Source: S3 API Reference, the page of each operation.
 """
 
 from __future__ import annotations
@@ -48,9 +48,7 @@ _REPORTS = {
     "inventory": ("BucketInventory", "Inventory", "ListInventoryConfigurationsResult"),
     "metrics": ("BucketMetrics", "Metrics", "ListMetricsConfigurationsResult"),
 }
-"""By subresource: the names of operations, actions and lists, for kinds of configurations that no
-bucket here has, and S3 keeps by their ids.
-"""
+"""The operation, action and list names of the unsupported configurations that S3 stores by ID."""
 _LIST_ENDS = "<IsTruncated>false</IsTruncated>"
 
 
@@ -177,7 +175,7 @@ READ_ROUTES = {
         for subresource, (name, action, _) in _REPORTS.items()
     },
 }
-"""By subresource: the operation of GET."""
+"""The GET route of each subresource."""
 
 WRITE_ROUTES = {
     **{name: Route(f"Put{each.operation}", each.put) for name, each in _DOCUMENTS.items()},
@@ -187,7 +185,7 @@ WRITE_ROUTES = {
     "replication": Route("PutBucketReplication", put_bucket_replication),
     "versioning": Route("PutBucketVersioning", put_bucket_versioning),
 }
-"""By subresource: the operation of PUT."""
+"""The PUT route of each subresource."""
 
 DELETE_ROUTES = {
     f"{subresource}&id": Route(
@@ -219,4 +217,4 @@ DELETE_ROUTES = {
         ("website", "BucketWebsite", "DeleteBucketWebsite", kinds.WEBSITE),
     )
 }
-"""By subresource: the operation of DELETE."""
+"""The DELETE route of each subresource."""

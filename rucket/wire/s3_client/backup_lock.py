@@ -145,7 +145,7 @@ class S3BackupLock:
             is_free = found.content in {b"", _RELEASED}
             # The holder may already have responded to the claim, so compare with the earlier read.
             is_available = is_free or (found == before and self._stays_unchanged(found))
-            # Safety needs only the second check of the claim. This one keeps a process that has
+            # Safety needs only the second check of the claim. This check keeps a process that has
             # already lost from disturbing the winner.
             self._require_claim(claim)
             self._tokens.clear()

@@ -1,4 +1,4 @@
-"""The `BackupTarget` port on a bucket of another S3 store."""
+"""Implements the `BackupTarget` port with a bucket in another S3 store."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""The client of another S3 server: signs requests, and tells refusals from errors that pass."""
+"""A client for another S3 server, which signs requests and classifies errors as permanent or
+transient.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +42,7 @@ _SETTINGS_CODES: Final = frozenset(
     SignatureDoesNotMatch
     """.split()
 )
-"""Errors that no object or bucket causes: an operator has to mend keys or a clock."""
+"""Errors that are unrelated to any object or bucket. An operator must fix the keys or the clock."""
 
 _TRANSIT_CODES: Final = frozenset(
     """
@@ -72,10 +74,10 @@ class WrongRegionError(ReplicaRefusedError):
 
 @dataclass(frozen=True, slots=True)
 class S3Peer:
-    """Another S3 server.
+    """A remote S3 server.
 
     Attributes:
-        tasks: with threads of their own, which wait for it.
+        tasks: a dedicated thread pool for calls to this server.
     """
 
     peer: HttpPeer
@@ -92,11 +94,11 @@ class S3Peer:
         headers: Mapping[str, str] | None = None,
         body: bytes = b"",
     ) -> PeerAnswer:
-        """The answer to a request with a small body.
+        """Sends a request with a small body and returns the response.
 
         Raises:
-            TargetAwayError: there is none, or it can't answer now.
-            ReplicaRefusedError: it refuses.
+            TargetAwayError: the server is unreachable or returned a transient error.
+            ReplicaRefusedError: the server rejected the request.
         """
         return await self.tasks.run_blocking(
             self.ask_here, method, bucket, key, query, headers, body
@@ -111,12 +113,12 @@ class S3Peer:
         headers: Mapping[str, str] | None = None,
         body: Buffer = b"",
     ) -> PeerAnswer:
-        """As `ask`, in this thread: it blocks."""
+        """Like `ask`, but blocks the calling thread."""
         digest = hashlib.sha256(body).hexdigest()
         request = self._request(method, bucket, key, query, headers, len(body), digest)
         answer = _with_target_errors(self._ask, request, body)
         if method == "GET" and answer.status in _READ_STATUSES:
-            return answer  # an object's bytes may look like an error
+            return answer  # object data may look like an error document
         return _checked(answer)
 
     async def send(
@@ -128,10 +130,10 @@ class S3Peer:
         size_bytes: int,
         body: AsyncGenerator[Buffer],
     ) -> PeerAnswer:
-        """The same for a PUT with any body, which isn't held whole.
+        """Like `ask`, for a PUT with a streamed body of any size.
 
         Raises:
-            CorruptionError, DeviceError: by `body`.
+            CorruptionError, DeviceError: reading `body` failed.
         """
         kind = PayloadKind.UNSIGNED.value
         request = self._request("PUT", bucket, key, query, headers, size_bytes, kind)
@@ -144,7 +146,7 @@ class S3Peer:
                 is_taken = await self.tasks.run_blocking(_is_taken, call, first)
                 while is_taken and (piece := await anext(body, b"")):
                     is_taken = await self.tasks.run_blocking(_is_taken, call, piece)
-                answer = await self._run(call.finish)  # an early refusal may say why
+                answer = await self._run(call.finish)  # an early response may explain the failure
             except BaseException:
                 call.close()
                 raise
@@ -182,7 +184,7 @@ class S3Peer:
 
 
 def _with_target_errors(work: Callable[..., T], *arguments: Any) -> T:
-    """The result of `work`; failures of the connection are raised as those of a target."""
+    """Calls `work` and converts connection errors to replication target errors."""
     try:
         return work(*arguments)
     except PeerLostError as error:
@@ -200,7 +202,7 @@ def _is_taken(call: PeerCall, piece: Buffer) -> bool:
 
 
 def _checked(answer: PeerAnswer) -> PeerAnswer:
-    """An answer that says that it was done."""
+    """Returns a successful response, or raises the exception that corresponds to its error."""
     is_error = answer.status // 100 != 2  # noqa: PLR2004 - 2xx
     if not is_error and b"<Error>" not in answer.body[:1024]:
         return answer
@@ -225,7 +227,7 @@ def _expected_region(answer: PeerAnswer) -> str:
 
 
 def _error_of(body: bytes) -> tuple[str, str]:
-    """Code and message of an error document; empty where there is none."""
+    """Returns the code and message of an error document, or empty strings for any other body."""
     try:
         document = parse_document(body, "Error", ANSWER_SIZE_BYTES_MAX)
         return document.optional_text("Code") or "", document.optional_text("Message") or ""

@@ -1,12 +1,12 @@
-"""Replicas on another S3 server: another Rucket, AWS, or any that speaks as they do.
+"""Replicates objects to a remote S3 server, such as another Rucket or AWS.
 
-An object goes as it came, at once or in the same parts, so that its replica has the same entity tag
-and checksums; the other server compares them. Only an object that is too large for one request is
-cut into parts. Bytes are read, decrypted and sent piece by piece.
+An object is sent as it was uploaded, either in a single request or in the same parts. The replica
+therefore has the same ETag and checksums, which the remote server verifies. Only an object that is
+too large for a single request is split. Data is read, decrypted and sent as a stream.
 
-``x-amz-replication-status: REPLICA`` tells another Rucket, or MinIO, that it isn't to be replicated
-again. Version ids are the other server's own: changes in place (tags and locks) go to the version
-that has the same entity tag. ACLs name users of this server, and stay here.
+``x-amz-replication-status: REPLICA`` prevents another Rucket or MinIO from replicating the object
+further. The remote server assigns its own version IDs, so changes to tags and locks are applied to
+the version with the same ETag. ACLs are not replicated, because they refer to local users.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ if TYPE_CHECKING:
     from rucket.wire.s3_client.peer import S3Peer
 
 PUT_SIZE_BYTES_MAX: Final = 5 * 1024**3
-"""The largest object that S3 takes at once."""
+"""The largest object that S3 accepts in a single PUT."""
 
 _PART_SIZE_BYTES_MIN: Final = 512 * 1024**2
 _PARTS_MAX: Final = 10_000
@@ -76,19 +76,19 @@ _KNOWN_EVERYWHERE: Final = frozenset({"CRC32", "CRC32C", "CRC64NVME", "SHA1", "S
 _REPLICA: Final = {REPLICATION_STATUS: "REPLICA"}
 _BYPASSING: Final = {**_REPLICA, "x-amz-bypass-governance-retention": "true"}
 _NO_LOCKS: Final = InvalidRequest.code
-"""The error code of a bucket without object lock."""
+"""The error code that a bucket without Object Lock returns."""
 
 CHANGED_THERE: Final = frozenset({"tags", "retention", "legal_hold"})
-"""The changes in place that go to other servers: an ACL names users of this one."""
+"""The in-place changes that are replicated. ACLs are excluded because they refer to local users."""
 
 
 @dataclass(frozen=True, slots=True)
 class RemoteTarget:
-    """The `ReplicaTarget` for buckets of another server.
+    """The `ReplicaTarget` for buckets on a remote server.
 
     Attributes:
-        name: of the target, as the configuration has it.
-        wait_s: how long to wait before so many bytes are sent.
+        name: the target's name in the configuration.
+        wait_s: returns the throttling delay before a given number of bytes may be sent.
     """
 
     gateway: Gateway
@@ -114,7 +114,7 @@ class RemoteTarget:
             else:
                 await self._put_at_once(source, place, headers)
         except _VersionGoneError:
-            return  # it has been removed for good while it was sent
+            return  # the version was permanently deleted during the transfer
         except S3Error as error:
             raise ReplicaRefusedError(f"{error.code}: {error}") from error
         except (CorruptionError, EncryptionKeyError) as error:
@@ -122,7 +122,7 @@ class RemoteTarget:
                 raise ReplicaRefusedError(str(error)) from error
 
     def _is_there(self, source: SourceVersion) -> bool:
-        """Whether an unreadable version still exists: else its bytes have gone with it."""
+        """Whether a version still exists. If not, a read error only means that it was deleted."""
         with self.gateway.index.snapshot() as snapshot:
             name = name_of(source.metadata)
             return find_version(snapshot, source.bucket.bucket_id, source.key, name) is not None
@@ -156,7 +156,7 @@ class RemoteTarget:
     async def _bring_retention(self, replica: _Replica, source: SourceVersion) -> None:
         wanted = source.metadata.retention
         if wanted is not None and wanted.retain_until_ms <= self.gateway.clock.wall_ms():
-            wanted = None  # it locks nothing any more, and servers take no such date
+            wanted = None  # the retention has expired, and servers reject past dates
         if not source.changed and (
             wanted is None or not is_stricter(wanted, await _retention_of(replica))
         ):
@@ -169,13 +169,15 @@ class RemoteTarget:
                 return
             if error.code != AccessDenied.code:
                 raise
-            # It gets shorter or weaker, which takes a permission that others needn't have.
+            # Weakening a retention needs the bypass permission, so request it only when necessary.
             await replica.put("retention", document, _BYPASSING)
 
     async def newest_of(
         self, sources: Sequence[SourceVersion], place: Place
     ) -> SourceVersion | None:
-        """See `ReplicaTarget.newest_of`. Another Rucket says it."""
+        """See `ReplicaTarget.newest_of`. Only another Rucket server reports the original
+        version.
+        """
         answer = await self.peer.ask("HEAD", place.bucket, sources[0].key, headers=_REPLICA)
         newest = answer.headers.get(ORIGINAL)
         return next((each for each in sources if each.metadata.version_id.hex() == newest), None)
@@ -283,12 +285,13 @@ class RemoteTarget:
         part: PartSummary,
         span: ByteSpan,
     ) -> str:
-        """Sends a part, a few times if need be: earlier parts needn't be sent again then."""
+        """Sends a part with retries, so that a failure does not require resending earlier parts."""
         query = {"partNumber": str(part.part_number), **upload}
         headers = _checksum_header(part.checksum)
         metadata = source.metadata
         if not headers and (metadata.retention is not None or metadata.legal_hold):
-            headers = {"content-md5": await self._md5_of(source, span)}  # locks take none without
+            # required for locked objects
+            headers = {"content-md5": await self._md5_of(source, span)}
         for attempt in range(1, _PART_ATTEMPTS_MAX + 1):
             md5 = None if headers else hashlib.md5(usedforsecurity=False)
             body = self._bytes_of(source, span, md5)
@@ -317,12 +320,12 @@ class RemoteTarget:
         try:
             await self.peer.ask("DELETE", place.bucket, source.key, upload)
         except (TargetAwayError, ReplicaRefusedError):
-            return  # a lifecycle rule there ends it
+            return  # a lifecycle rule on the target can abort it
 
     async def _bytes_of(
         self, source: SourceVersion, span: ByteSpan, md5: hashlib._Hash | None = None
     ) -> AsyncGenerator[Buffer]:
-        """The bytes in `span`, verified; `md5` sees them, too."""
+        """Yields the verified bytes in `span`, and also feeds them to `md5`."""
         if not span.size_bytes:
             return
 
@@ -351,7 +354,7 @@ class RemoteTarget:
 
 
 class _Replica(NamedTuple):
-    """A version on the other server."""
+    """A version on the remote server."""
 
     peer: S3Peer
     bucket: str
@@ -361,7 +364,7 @@ class _Replica(NamedTuple):
     async def put(
         self, subresource: str, document: bytes, headers: Mapping[str, str] = _REPLICA
     ) -> None:
-        """Changes something of it."""
+        """Updates a subresource of the version."""
         digest = _base64(hashlib.md5(document, usedforsecurity=False))
         query = {subresource: "", "versionId": self.version_id}
         headers = {**headers, "content-md5": digest}
@@ -380,7 +383,7 @@ async def _bring_legal_hold(replica: _Replica, *, is_on: bool) -> None:
 
 
 async def _retention_of(replica: _Replica) -> Retention | None:
-    """How long a version is locked there; None where that isn't said."""
+    """Returns the retention of a remote version, or None if the server reports none."""
     query = {"retention": "", "versionId": replica.version_id}
     try:
         answer = await replica.peer.ask("GET", replica.bucket, replica.key, query)
@@ -400,11 +403,11 @@ def _retention_document(retention: Retention | None) -> bytes:
 
 
 class _VersionGoneError(Exception):
-    """The version is gone, and needn't be sent any more."""
+    """The version has been deleted and no longer needs to be sent."""
 
 
 def _headers_of(metadata: ObjectMetadata, rule: ReplicationRule, now_ms: int) -> dict[str, str]:
-    """The headers of a replica."""
+    """Returns the headers for uploading a replica."""
     headers = {**metadata.content_headers, **_REPLICA, ORIGINAL: metadata.version_id.hex()}
     headers |= {
         f"{PREFIX}{name}": encode_text(value) for name, value in metadata.user_metadata.items()
@@ -424,7 +427,7 @@ def _headers_of(metadata: ObjectMetadata, rule: ReplicationRule, now_ms: int) ->
 
 
 def _parts_of(metadata: ObjectMetadata) -> Sequence[PartSummary]:
-    """The parts that an object is sent in; none for one that is sent at once."""
+    """Returns the parts in which to send an object. Empty if it is sent in a single request."""
     if metadata.parts or metadata.size_bytes <= PUT_SIZE_BYTES_MAX:
         return metadata.parts
     size_bytes = max(_PART_SIZE_BYTES_MIN, -(-metadata.size_bytes // _PARTS_MAX))
@@ -435,14 +438,14 @@ def _parts_of(metadata: ObjectMetadata) -> Sequence[PartSummary]:
 
 
 def _checksum_header(checksum: Checksum | None) -> dict[str, str]:
-    """The checksum of the sent bytes, where other servers know its algorithm."""
+    """Returns the checksum header, if other servers support the algorithm."""
     if checksum is None or checksum.algorithm not in _KNOWN_EVERYWHERE or "-" in checksum.value:
         return {}
     return {f"x-amz-checksum-{checksum.algorithm.lower()}": checksum.value}
 
 
 def _is_md5(headers: Mapping[str, str]) -> bool:
-    """Whether an entity tag is the MD5 of the bytes: not under a key of AWS's key service."""
+    """Whether the ETag is the MD5 of the data, which is not the case with SSE-KMS on AWS."""
     return "aws:kms" not in headers.get("x-amz-server-side-encryption", "")
 
 

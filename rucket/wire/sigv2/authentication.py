@@ -1,15 +1,14 @@
-"""Authentication by Signature Version 2, with a header or by the query of a signed URL.
+"""Signature Version 2 authentication, through a header or a presigned URL.
 
 ::
 
     Authorization: AWS AKID:base64(HMAC-SHA1(secret, string to sign))
     ?AWSAccessKeyId=AKID&Expires=1175139620&Signature=NpgCjnDzrM%2BWFzoENXmpNDUsSn8%3D
 
-``Expires`` is the second since 1970 in which the URL expires. Headers that were signed have to be
-sent, or to stand in the query (`rucket.wire.http.url_headers`), as clients write them there. The
-signature is older than version 4, covers less and is still the default of boto3, the AWS CLI and
-s3cmd for signed URLs. Source: S3 User Guide, "Signing and authenticating REST requests"
-(RESTAuthentication).
+``Expires`` is the Unix time at which the URL expires. A signed header must be sent either as a
+header or in the query (`rucket.wire.http.url_headers`). Version 2 covers less of the request than
+version 4, but is still the default for presigned URLs in boto3, the AWS CLI and s3cmd. Source: S3
+User Guide, "Signing and authenticating REST requests" (RESTAuthentication).
 """
 
 from __future__ import annotations
@@ -43,10 +42,9 @@ _EXPIRES_DIGITS_MAX = 12
 
 
 def is_claimed(request: SignedRequest) -> bool:
-    """Whether the request claims to be signed by version 2, however badly.
+    """Whether the request uses Signature Version 2, even if the signature is malformed.
 
-    An ``Authorization`` header goes before the query: one of another scheme isn't of this version.
-    On the way of every request.
+    An ``Authorization`` header takes precedence over the query. This runs on every request.
     """
     authorization = request.headers.get("authorization")
     if authorization is None:
@@ -55,12 +53,11 @@ def is_claimed(request: SignedRequest) -> bool:
 
 
 def parse(request: SignedRequest) -> ParsedSignature:
-    """Read the claim of a request that has one.
+    """Parses the signature of a version 2 request.
 
     Raises:
-        InvalidArgument: it is signed in two ways, or the header isn't an access key and a
-            signature.
-        AccessDenied: a parameter or the date is missing, repeated or unreadable.
+        InvalidArgument: the request is signed in two ways, or the header is malformed.
+        AccessDenied: a parameter or the date is missing, repeated or invalid.
     """
     authorization = request.headers.get("authorization")
     is_url = _is_signed_url(request.raw_query)
@@ -76,15 +73,15 @@ def verify(
     bucket_of_host: str,
     now_ms: int,
 ) -> None:
-    """Check the claim with the secret of ``parsed.access_key_id``.
+    """Verifies the signature with the secret of ``parsed.access_key_id``.
 
     Args:
-        bucket_of_host: the bucket, in virtual-host style; otherwise empty.
+        bucket_of_host: the bucket of a virtual-hosted request, or an empty string.
 
     Raises:
-        SignatureDoesNotMatch: the secret or the request isn't the one that was signed with.
-        RequestTimeTooSkewed: header authentication, clocks more than 15 minutes apart.
-        AccessDenied: signed URL, expired.
+        SignatureDoesNotMatch: the secret or the request differs from what was signed.
+        RequestTimeTooSkewed: with header authentication, the clocks differ by over 15 minutes.
+        AccessDenied: the presigned URL has expired.
     """
     if parsed.is_url:
         if now_ms > parsed.moment_ms:
@@ -129,9 +126,10 @@ def _parse_header(headers: Mapping[str, str]) -> ParsedSignature:
 
 
 def _date(headers: Mapping[str, str]) -> tuple[str, int]:
-    """The fourth line of the string to sign, and the moment.
+    """Returns the date line of the string to sign, and the request time.
 
-    ``x-amz-date`` goes before ``date`` and is signed among the headers, so that the line is empty.
+    ``x-amz-date`` takes precedence over ``date``. It is signed as a header, so the date line is
+    empty.
     """
     text = headers.get("x-amz-date")
     line = ""
@@ -167,7 +165,7 @@ def _parse_url(request: SignedRequest) -> ParsedSignature:
         raise AccessDenied(f"Invalid date (should be seconds since epoch): {expires}")
     return ParsedSignature(
         access_key_id=values["AWSAccessKeyId"],
-        signature=values["Signature"].replace(" ", "+"),  # base64, not always encoded
+        signature=values["Signature"].replace(" ", "+"),  # clients may leave + unescaped
         date=expires,
         moment_ms=expires_s * 1000,
         is_url=True,

@@ -1,11 +1,11 @@
-"""The shared parts of header and query authentication of Signature Version 2.
+"""Code shared by Signature Version 2 header and query authentication.
 
-Verification has two steps, so that the caller looks up the secret in between::
+Verification has two steps, so that the caller can look up the secret in between::
 
     parse(request)  ->  ParsedSignature  ->  (secret)  ->  verify(...)
 
-Nothing of a ``ParsedSignature`` is to be believed before ``verify`` has returned. Source: S3 User
-Guide, "Signing and authenticating REST requests" (RESTAuthentication).
+Do not trust a ``ParsedSignature`` until ``verify`` has returned. Source: S3 User Guide, "Signing
+and authenticating REST requests" (RESTAuthentication).
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class ParsedSignature:
-    """A request's claim to be signed, not verified yet.
+    """A parsed but unverified signature.
 
     Args:
-        signature: as given, base64.
-        date: as signed; empty when it is signed as a header.
-        moment_ms: when the request was signed; for a URL, when it expires.
+        signature: the base64 signature from the request.
+        date: the date line as signed. Empty if the date is signed as a header.
+        moment_ms: the signing time, or the expiry time of a presigned URL.
     """
 
     access_key_id: str
@@ -45,7 +45,7 @@ class ParsedSignature:
 
 
 def sign(secret_access_key: str, text: str) -> str:
-    """The signature of a string to sign: 28 characters of base64."""
+    """Signs a string and returns 28 characters of base64."""
     digest = hmac.digest(secret_access_key.encode(), text.encode("latin-1", "replace"), "sha1")
     return base64.b64encode(digest).decode("ascii")
 
@@ -53,10 +53,10 @@ def sign(secret_access_key: str, text: str) -> str:
 def verify_signature(
     request: SignedRequest, parsed: ParsedSignature, secret_access_key: str, bucket_of_host: str
 ) -> None:
-    """Compute the signature and compare it in constant time.
+    """Computes the signature and compares it in constant time.
 
     Raises:
-        SignatureDoesNotMatch: with all that a client needs to find its mistake.
+        SignatureDoesNotMatch: the error includes the details that a client needs for debugging.
     """
     names = URL_SIGNED_PARAMETERS if parsed.is_url else SIGNED_PARAMETERS
     texts = strings_to_sign(request, parsed.date, bucket_of_host, names)

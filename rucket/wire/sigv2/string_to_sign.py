@@ -1,19 +1,19 @@
-"""The string to sign of Signature Version 2, one line each.
+"""Builds the string to sign for Signature Version 2.
 
 ::
 
     method
     Content-MD5
     Content-Type
-    date                empty when x-amz-date is signed; when the URL expires, for a signed URL
-    x-amz-name:value    one line for each header, sorted
+    date                empty if x-amz-date is signed, or the expiry time of a presigned URL
+    x-amz-name:value    a line for each header, sorted
     resource            /bucket/key?subresources
 
-Body, host and all other headers and parameters stay unsigned. The path is signed as it stands on
-the request line, the values of parameters decoded. Everything is kept as latin-1 text, one
-character for one byte of the request, and is turned into bytes once. No I/O. Source: S3 User Guide,
-"Signing and authenticating REST requests" (RESTAuthentication), "Constructing the
-CanonicalizedResource element".
+The body, the host and all other headers and parameters are unsigned. The path is signed as it
+appears in the request line, and parameter values are signed decoded. All strings are latin-1, with
+a character per request byte, and are encoded only once. Source: S3 User Guide, "Signing and
+authenticating REST requests" (RESTAuthentication), "Constructing the CanonicalizedResource
+element".
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from rucket.wire.sigv4.canonical_request import SignedRequest
 
 BLANKS = " \t"
-"""Characters around a header's value that aren't signed."""
+"""The whitespace that is stripped from header values before signing."""
 
 
 def _words(text: str) -> frozenset[str]:
@@ -44,7 +44,7 @@ SIGNED_PARAMETERS = _words(
     response-content-language response-content-type response-expires
     """
 )
-"""Parameters that the user guide names, and further ones that clients sign."""
+"""The parameters listed in the user guide, plus additional parameters that clients sign."""
 
 URL_SIGNED_PARAMETERS = SIGNED_PARAMETERS | _words(
     """
@@ -54,26 +54,25 @@ URL_SIGNED_PARAMETERS = SIGNED_PARAMETERS | _words(
     publicAccessBlock renameObject retention session
     """
 )
-"""Parameters that make another operation of a request, so that the receiver of a URL can't add
-them.
+"""The parameters that must be signed in a URL, so that its recipient cannot change the operation.
 
-These are younger than the signature: clients leave them unsigned, in headers and in URLs. With a
-header that is accepted, as only the owner of the secret sends it; a URL goes to other people.
+The additional subresources are newer than version 2, and clients leave them unsigned. That is
+accepted with header authentication, which only the key's owner uses, but not in a shared URL.
 """
 
 
 def strings_to_sign(
     request: SignedRequest, date: str, bucket_of_host: str, signed_parameters: frozenset[str]
 ) -> list[str]:
-    """The text whose HMAC is the signature, in each way in which clients write it.
+    """Returns the string to sign in each variant that clients produce.
 
     Args:
-        date: the fourth line.
-        bucket_of_host: the bucket, in virtual-host style; otherwise empty, as the path has it.
-        signed_parameters: decoded names of those parameters that belong to the resource.
+        date: the date line.
+        bucket_of_host: the bucket of a virtual-hosted request. Empty for path style.
+        signed_parameters: the decoded names of the parameters that are part of the resource.
 
     Returns:
-        One to four texts, all of them for this request and no other; the first is as it was sent.
+        Up to four strings, all of which identify only this request. The first matches it literally.
     """
     headers = request.headers
     before_resource = (
@@ -96,9 +95,9 @@ def _amz_headers(headers: Mapping[str, str]) -> str:
 
 
 def _paths(path: str, bucket_of_host: str) -> list[str]:
-    """The path; that of a bucket also with the slash at its end, or without.
+    """Returns the path, and for a bucket also the variant with or without a trailing slash.
 
-    botocore signs ``/bucket/`` and sends ``/bucket``; others sign the path that they send.
+    botocore signs ``/bucket/`` but sends ``/bucket``. Other clients sign the path that they send.
     """
     if bucket_of_host:
         path = f"/{bucket_of_host}{path}"
@@ -109,9 +108,9 @@ def _paths(path: str, bucket_of_host: str) -> list[str]:
 
 
 def _subresources(raw_query: bytes, signed_parameters: frozenset[str]) -> list[str]:
-    """``?name=value&name``; if there are empty values also without their ``=``.
+    """Returns ``?name=value&name``, plus a variant without ``=`` if there are empty values.
 
-    Clients in Go sign ``acl`` and send ``acl=``.
+    Go clients sign ``acl`` but send ``acl=``.
     """
     signed = [
         (name, value) for name, value in decoded_parameters(raw_query) if name in signed_parameters

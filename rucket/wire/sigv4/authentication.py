@@ -1,7 +1,7 @@
-"""The way in: which kind of authentication a request uses, and its two steps.
+"""The entry point for Signature Version 4, which dispatches to header or query authentication.
 
-``parse`` then ``verify`` serve both kinds; a request without either is anonymous. Source: S3 API
-Reference, "Authenticating Requests (AWS Signature Version 4)".
+Call ``parse`` and then ``verify`` for either kind. A request with neither kind is anonymous.
+Source: S3 API Reference, "Authenticating Requests (AWS Signature Version 4)".
 """
 
 from __future__ import annotations
@@ -17,19 +17,18 @@ if TYPE_CHECKING:
 
 
 def parse(request: SignedRequest, region: str) -> ParsedSignature | None:
-    """Read the request's claim to be signed.
+    """Parses the request's signature.
 
     Args:
-        region: the server's; an empty one and ``us-east-1`` are accepted as well.
+        region: the server's region. An empty region and ``us-east-1`` are also accepted.
 
     Returns:
-        The claim, or None when the request is anonymous.
+        The parsed signature, or None for an anonymous request.
 
     Raises:
-        InvalidArgument: it is signed in two ways, or ``parse`` of either kind says so.
-        InvalidRequest: it is signed by version 2 (`rucket.wire.sigv2` takes those), or ``parse``
-            of either kind says so.
-        S3Error: others that ``parse`` of either kind raises.
+        InvalidArgument: the request is signed in two ways.
+        InvalidRequest: the request uses version 2, which `rucket.wire.sigv2` handles.
+        S3Error: any error from the header or query parser.
     """
     query = request.raw_query
     if "authorization" in request.headers:
@@ -44,7 +43,7 @@ def parse(request: SignedRequest, region: str) -> ParsedSignature | None:
 
 
 def is_presigned(raw_query: bytes) -> bool:
-    """Whether the query claims to be signed by version 4, however badly."""
+    """Whether the query has a version 4 signature, even if the signature is malformed."""
     return b"X-Amz-" in raw_query and (
         _has_parameter(raw_query, b"X-Amz-Algorithm")
         or _has_parameter(raw_query, b"X-Amz-Signature")
@@ -52,7 +51,9 @@ def is_presigned(raw_query: bytes) -> bool:
 
 
 def several_mechanisms(authorization: str) -> InvalidArgument:
-    """The error for a request that is signed in two ways, so that its requester is ambiguous."""
+    """Builds the error for a request that is signed in two ways and so has an ambiguous
+    requester.
+    """
     return InvalidArgument(
         "Only one auth mechanism allowed; only the X-Amz-Algorithm query parameter, "
         "Signature query string parameter or the Authorization header should be specified",
@@ -64,12 +65,12 @@ def several_mechanisms(authorization: str) -> InvalidArgument:
 def verify(
     request: SignedRequest, parsed: ParsedSignature, secret_access_key: str, now_ms: int
 ) -> SigningContext:
-    """Check the claim with the secret of ``parsed.access_key_id``.
+    """Verifies the signature with the secret of ``parsed.access_key_id``.
 
     Raises:
-        SignatureDoesNotMatch: the secret or the request isn't the one that was signed with.
-        RequestTimeTooSkewed: header authentication, clocks more than 15 minutes apart.
-        AccessDenied: presigned URL, expired or not valid yet.
+        SignatureDoesNotMatch: the secret or the request differs from what was signed.
+        RequestTimeTooSkewed: with header authentication, the clocks differ by over 15 minutes.
+        AccessDenied: the presigned URL has expired or is not valid yet.
     """
     if parsed.expires_s is None:
         return header_auth.verify(request, parsed, secret_access_key, now_ms)

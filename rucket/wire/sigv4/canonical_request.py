@@ -1,4 +1,4 @@
-"""The canonical request of Signature Version 4, as S3 builds it, one line each.
+"""Builds the canonical request for Signature Version 4, following S3's rules.
 
 ::
 
@@ -9,10 +9,10 @@
     signed headers
     payload hash
 
-S3 differs from other services: the URI is decoded once and encoded once, ``//`` and ``..`` stay.
-Everything is kept as latin-1 text, one character for one byte of the request, and is turned into
-bytes once. No I/O. Source: S3 API Reference, "Signature Calculations for the Authorization
-Header: Transferring Payload in a Single Chunk".
+Unlike other AWS services, S3 decodes and encodes the URI exactly once and keeps ``//`` and ``..``.
+All strings are latin-1, with a character per request byte, and are encoded only once. Source: S3
+API Reference, "Signature Calculations for the Authorization Header: Transferring Payload in a
+Single Chunk".
 """
 
 from __future__ import annotations
@@ -35,14 +35,13 @@ _REMEMBERED_PARAMETER_LENGTH_MAX = 256
 
 
 class SignedRequest(msgspec.Struct, frozen=True):
-    """The parts of a request that can be signed, exactly as they came.
+    """The signable parts of a request, exactly as received.
 
     Args:
-        method: upper case.
-        raw_path: as on the request line, percent-encoded, without the query.
-        raw_query: as on the request line, without the question mark.
-        headers: lower-case names to values, decoded as latin-1; those of a repeated header
-            joined with ``,``.
+        method: the method in upper case.
+        raw_path: the percent-encoded path from the request line, without the query.
+        raw_query: the query from the request line, without the question mark.
+        headers: the latin-1 values by lowercase name. Repeated headers are joined with ``,``.
     """
 
     method: str
@@ -52,25 +51,25 @@ class SignedRequest(msgspec.Struct, frozen=True):
 
 
 def canonical_uri(raw_path: bytes) -> str:
-    """The path, decoded once and encoded once; an empty one is ``/``."""
+    """Decodes and re-encodes the path. An empty path becomes ``/``."""
     if b"%" in raw_path:
         raw_path = unquote_to_bytes(raw_path)
     return uri_encode(raw_path, keep_slash=True) or "/"
 
 
 def canonical_query(raw_query: bytes) -> str:
-    """The parameters, each name and value re-encoded, sorted by encoded name, then value.
+    """Re-encodes the query parameters and sorts them by encoded name and value.
 
-    ``+`` is a space, which clients sign as ``%20`` and may send in either way; a plus is ``%2B``.
+    Clients sign a space as ``%20`` but may send it as ``+``. A literal plus sign is ``%2B``.
 
     Args:
-        raw_query: as on the request line, without ``X-Amz-Signature``.
+        raw_query: the query from the request line, without ``X-Amz-Signature``.
     """
     if not raw_query:
         return ""
     pairs = []
     for parameter in raw_query.split(b"&"):
-        # Any client can have parameters remembered, so long ones aren't.
+        # Clients control the cache keys, so long parameters are not cached.
         read = (
             _canonical_parameter
             if len(parameter) > _REMEMBERED_PARAMETER_LENGTH_MAX
@@ -93,9 +92,9 @@ _remembered_parameter = lru_cache(maxsize=_REMEMBERED_PARAMETERS_MAX)(_canonical
 
 
 def canonical_headers(headers: Mapping[str, str], signed_headers: tuple[str, ...]) -> str:
-    """``name:value`` lines in the order given, values trimmed and inner blanks collapsed.
+    """Formats ``name:value`` lines in the given order, with whitespace trimmed and collapsed.
 
-    A signed header that the request hasn't got counts as empty.
+    A signed header that is missing from the request counts as empty.
     """
     lines = []
     for name in signed_headers:
@@ -112,12 +111,12 @@ def canonical_request(
     payload_hash: str,
     query: str | None = None,
 ) -> str:
-    """The canonical request as latin-1 text.
+    """Builds the canonical request as a latin-1 string.
 
     Args:
-        signed_headers: lower-case names in the order in which the client listed them.
-        payload_hash: as declared by the client: a hexadecimal SHA-256 or one of S3's words.
-        query: the canonical query, where it is known already.
+        signed_headers: the lowercase header names, in the client's order.
+        payload_hash: the declared hexadecimal SHA-256, or a keyword such as UNSIGNED-PAYLOAD.
+        query: the canonical query, if it has already been computed.
     """
     if query is None:
         query = canonical_query(request.raw_query)
@@ -132,6 +131,6 @@ def canonical_request(
 
 
 def string_to_sign(canonical: str, timestamp: str, scope: str) -> str:
-    """The text whose HMAC is the signature."""
+    """Builds the string whose HMAC is the signature."""
     digest = hashlib.sha256(canonical.encode("latin-1", "replace")).hexdigest()
     return f"AWS4-HMAC-SHA256\n{timestamp}\n{scope}\n{digest}"

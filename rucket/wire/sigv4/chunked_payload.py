@@ -1,4 +1,4 @@
-"""The ``aws-chunked`` body, decoded without I/O as its bytes arrive.
+"""An incremental decoder for ``aws-chunked`` bodies. Performs no I/O.
 
 ::
 
@@ -11,14 +11,14 @@
         └──┼──────────────────────────────────────────────────────────────────────┘
            └──size 0, signature right──> TRAILER (or LAST_LINE) ──blank line──> DONE
 
-Bytes are handed on as they come and hashed on the way; a chunk's signature is compared at its end,
-so that memory doesn't grow with the announced size of a chunk. **Nothing that ``feed`` returns is
-verified until ``finish`` has returned**: the caller writes the bytes to a blob that no row names,
-and commits after ``finish``. A wrong signature, length or trailer raises before.
+Data is hashed and passed on as it arrives, and each chunk's signature is checked at the end of the
+chunk. Memory use is therefore independent of the chunk size. **Nothing that ``feed`` returns is
+verified until ``finish`` has returned.** The caller writes the data to an unreferenced blob and
+commits only after ``finish``. A wrong signature, length or trailer raises before then.
 
-Besides AWS's documented form, the decoder takes that of its clients: LF for CRLF among the
-trailers, and a blank line before the trailers or before their signature. Source: S3 API Reference,
-"Transferring Payload in Multiple Chunks" and "Including Trailing Headers".
+The decoder also accepts variations that real clients send: LF instead of CRLF in trailers, and a
+blank line before the trailers or their signature. Source: S3 API Reference, "Transferring Payload
+in Multiple Chunks" and "Including Trailing Headers".
 """
 
 from __future__ import annotations
@@ -55,13 +55,12 @@ class _State(Enum):
 
 
 class ChunkedPayloadDecoder:
-    """Decodes and verifies one body.
+    """Decodes and verifies a single body.
 
     Args:
-        context: of the verified request; its payload kind tells the framing.
-        decoded_length: ``x-amz-decoded-content-length``; None when the client needn't send it.
-        trailer_names: lower-case names announced in ``x-amz-trailer``. Each has to arrive, and
-            no other may.
+        context: the verified request's signing context, whose payload kind sets the framing.
+        decoded_length: the ``x-amz-decoded-content-length``, or None if it is not required.
+        trailer_names: the lowercase names in ``x-amz-trailer``. Exactly these trailers must arrive.
     """
 
     def __init__(
@@ -77,7 +76,7 @@ class ChunkedPayloadDecoder:
         self._decoded_length = decoded_length
         self._trailer_names = trailer_names if kind.has_trailer else frozenset()
         self._state = _State.SIZE_LINE
-        self._line = bytearray()  # the beginning of a line whose end hasn't come yet
+        self._line = bytearray()  # an incomplete line
         self._received_bytes = 0
         self._chunk_remaining = 0
         self._chunk_signature = ""
@@ -93,17 +92,16 @@ class ChunkedPayloadDecoder:
         return self._state is _State.DONE
 
     def feed(self, data: bytes | bytearray) -> list[memoryview]:
-        """Take the next bytes of the body.
+        """Decodes the next bytes of the body.
 
-        Hashing releases the interpreter lock for pieces above 2 KiB, so that this may well run in
-        a thread.
+        Hashing releases the GIL for pieces above 2 KiB, so this can usefully run in a thread.
 
         Returns:
-            Pieces of the payload in order: views of ``data``, not verified yet.
+            The payload pieces in order, as unverified views of ``data``.
 
         Raises:
-            SignatureDoesNotMatch: a chunk or the trailers aren't signed as they should be.
-            IncompleteBody: there is more than ``decoded_length``.
+            SignatureDoesNotMatch: the signature of a chunk or the trailers is wrong.
+            IncompleteBody: the payload is longer than ``decoded_length``.
             InvalidRequest: the framing or a trailer is malformed.
         """
         pieces: list[memoryview] = []
@@ -123,13 +121,13 @@ class ChunkedPayloadDecoder:
         return pieces
 
     def finish(self) -> dict[str, str]:
-        """The body has ended: was it whole?
+        """Checks that the body is complete. Call this after the last `feed`.
 
         Returns:
-            The trailers by lower-case name, each one of the announced ones.
+            The announced trailers, by lowercase name.
 
         Raises:
-            IncompleteBody: it ended early, or its length isn't ``decoded_length``.
+            IncompleteBody: the body ended early, or its length is not ``decoded_length``.
             InvalidRequest: an announced trailer is missing.
         """
         if self._state is not _State.DONE:
@@ -147,7 +145,9 @@ class ChunkedPayloadDecoder:
             self._state = _State.DATA_END
 
     def _take_line(self, data: bytes | bytearray, position: int) -> int:
-        """Collect a line, act on it when it is whole; returns where the next one begins."""
+        """Buffers a line and processes it once it is complete. Returns the next position in
+        `data`.
+        """
         newline = data.find(b"\n", position)
         stop = len(data) if newline < 0 else newline + 1
         limit = TRAILER_BYTES_MAX if self._state is _State.TRAILER else SIZE_LINE_BYTES_MAX
@@ -220,7 +220,7 @@ class ChunkedPayloadDecoder:
             raise _malformed_trailer()
         text = line.rstrip(b"\r\n").decode("latin-1")
         if not text:
-            # Before all trailers and their signature are here, a blank line isn't the end.
+            # A blank line ends the body only after all trailers and their signature have arrived.
             if (
                 len(self._trailers) == len(self._trailer_names)
                 and not self._kind.has_chunk_signatures
@@ -251,7 +251,9 @@ class ChunkedPayloadDecoder:
         )
 
     def _take_tail(self, data: bytes | bytearray) -> None:
-        """Some clients end with a line too many; anything else after the end is an error."""
+        """Tolerates the extra blank line that some clients send. Any other trailing data is an
+        error.
+        """
         self._tail_bytes += len(data)
         if self._tail_bytes > _TAIL_BYTES_MAX or data.strip(b"\r\n"):
             raise _malformed(_State.DONE)

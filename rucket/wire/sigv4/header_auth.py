@@ -1,12 +1,12 @@
-"""Authentication by the ``Authorization`` header.
+"""Authentication with the ``Authorization`` header.
 
 ::
 
     Authorization: AWS4-HMAC-SHA256 Credential=AKID/20130524/us-east-1/s3/aws4_request,
                    SignedHeaders=host;x-amz-content-sha256;x-amz-date, Signature=<64 hex digits>
 
-On the way of every request: no regular expression, no dictionary that isn't needed. Source: S3
-API Reference, "Authenticating Requests: Using the Authorization Header".
+This code runs on every request, so it avoids regular expressions and unnecessary dictionaries.
+Source: S3 API Reference, "Authenticating Requests: Using the Authorization Header".
 """
 
 from __future__ import annotations
@@ -52,7 +52,9 @@ _REMEMBERED_CLAIM_LENGTH_MAX = 512
 
 
 class _Claim(msgspec.Struct, frozen=True):
-    """All that the header says but the signature: the same in most requests of a client's day."""
+    """The header's fields except the signature. They rarely change within a day, so they are
+    cached.
+    """
 
     scope: CredentialScope
     signed_headers: tuple[str, ...]
@@ -65,25 +67,24 @@ def parse(
     services: frozenset[str] = S3_ALONE,
     body_sha256: str | None = None,
 ) -> ParsedSignature:
-    """Read the claim in the ``Authorization`` header.
+    """Parses the ``Authorization`` header.
 
     Args:
-        request: one that has an ``authorization`` header.
-        services: that the request may be for.
-        body_sha256: of its body, where that is known already; only requests to S3 have it in a
-            header.
+        request: a request that has an ``authorization`` header.
+        services: the service names that the request may be signed for.
+        body_sha256: the hash of the body, if known. Only S3 requests carry it in a header.
 
     Raises:
-        AuthorizationHeaderMalformed: a component is missing or wrong; for a wrong region the
-            error names the right one.
-        InvalidRequest: Signature Version 2, or no ``x-amz-content-sha256``.
-        InvalidArgument: another scheme, or an ``x-amz-content-sha256`` that means nothing.
-        MissingSecurityHeader: there is no ``host`` header.
-        AccessDenied: no date, or a header that matters isn't signed.
+        AuthorizationHeaderMalformed: a component is missing or wrong. For a wrong region, the error
+            names the correct region.
+        InvalidRequest: the request uses Signature Version 2 or lacks ``x-amz-content-sha256``.
+        InvalidArgument: the scheme is unknown, or ``x-amz-content-sha256`` is invalid.
+        MissingSecurityHeader: the ``host`` header is missing.
+        AccessDenied: the date is missing, or a required header is not signed.
     """
     headers = request.headers
     text, signature = _split_signature(headers["authorization"])
-    # Any client can have texts remembered, so long ones aren't.
+    # Clients control the cache keys, so long values are not cached.
     is_long = len(text) > _REMEMBERED_CLAIM_LENGTH_MAX
     read = _read_claim if is_long else _remembered_claim
     claim = read(text, region, services)
@@ -115,11 +116,11 @@ def parse(
 def verify(
     request: SignedRequest, parsed: ParsedSignature, secret_access_key: str, now_ms: int
 ) -> SigningContext:
-    """Check the signature, and that it was made less than 15 minutes from now.
+    """Verifies the signature, and that its timestamp is within 15 minutes of the current time.
 
     Raises:
-        RequestTimeTooSkewed: the client's clock and ours differ too much.
-        SignatureDoesNotMatch: the secret or the request isn't the one that was signed with.
+        RequestTimeTooSkewed: the client's clock differs too much from the server's.
+        SignatureDoesNotMatch: the secret or the request differs from what was signed.
     """
     if abs(now_ms - parsed.timestamp_ms) > SKEW_MS_MAX:
         raise RequestTimeTooSkewed(
@@ -131,9 +132,9 @@ def verify(
 
 
 def _split_signature(value: str) -> tuple[str, str]:
-    """The header's value without its signature, and the signature; empty if there is none."""
+    """Splits the header into the other fields and the signature, which is empty if missing."""
     text, _, signature = value.rpartition("Signature=")
-    if signature.isalnum() and text.endswith((" ", ",")):  # the last component, as SDKs have it
+    if signature.isalnum() and text.endswith((" ", ",")):  # SDKs put the signature last
         return text, signature
     scheme, _, rest = value.partition(" ")
     components = rest.split(",")
@@ -145,7 +146,7 @@ def _split_signature(value: str) -> tuple[str, str]:
 
 
 def _read_claim(text: str, region: str, services: frozenset[str]) -> _Claim:
-    """The claim in the header without its signature. Raises S3Error as `parse`."""
+    """Parses the header without its signature. Raises the same errors as `parse`."""
     scheme, _, rest = text.partition(" ")
     if scheme != ALGORITHM:
         raise _unsupported(scheme, text)
@@ -187,7 +188,7 @@ def _malformed(reason: str, region: str = "") -> AuthorizationHeaderMalformed:
 
 
 def _timestamp(headers: Mapping[str, str]) -> tuple[str, int]:
-    """``x-amz-date``, or else ``date``, which is signed as if it had been sent as the former."""
+    """Returns the request time from ``x-amz-date`` or ``date``, in the format of ``x-amz-date``."""
     text = headers.get("x-amz-date")
     if text is not None:
         timestamp_ms = parse_basic(text)

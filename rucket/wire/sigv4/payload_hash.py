@@ -1,12 +1,12 @@
-"""The declaration of a request's body in ``x-amz-content-sha256``.
+"""Parses ``x-amz-content-sha256``, which declares how a request body is framed and verified.
 
 ::
 
-    64 hex digits                               the body's SHA-256, checked by its reader
-    UNSIGNED-PAYLOAD                            nothing is promised
-    STREAMING-AWS4-HMAC-SHA256-PAYLOAD          aws-chunked, every chunk signed
-    STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER  the same, then signed trailers
-    STREAMING-UNSIGNED-PAYLOAD-TRAILER          aws-chunked, unsigned, then trailers
+    64 hex digits                               the body's SHA-256, checked as it is read
+    UNSIGNED-PAYLOAD                            no hash
+    STREAMING-AWS4-HMAC-SHA256-PAYLOAD          aws-chunked, with signed chunks
+    STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER  aws-chunked, with signed chunks and trailers
+    STREAMING-UNSIGNED-PAYLOAD-TRAILER          aws-chunked, with unsigned chunks and trailers
 
 Source: S3 API Reference, "Common Request Headers".
 """
@@ -25,7 +25,7 @@ _HEX_DIGITS = "0123456789abcdefABCDEF"
 
 
 class PayloadKind(Enum):
-    """The framing of the body, and its verification."""
+    """How a body is framed and verified."""
 
     UNSIGNED = "UNSIGNED-PAYLOAD"
     SHA256 = "SHA256"
@@ -57,10 +57,10 @@ _TRAILER_KINDS = frozenset(
 
 
 class DeclaredPayload(msgspec.Struct, frozen=True):
-    """The declaration. A Struct, because one is made for every request.
+    """A parsed ``x-amz-content-sha256``. A Struct, because it is allocated for every request.
 
     Args:
-        declared: the header's value as signed; for ``PayloadKind.SHA256`` the hexadecimal digest.
+        declared: the header's value as signed. For ``PayloadKind.SHA256``, this is the hex digest.
     """
 
     kind: PayloadKind
@@ -68,12 +68,12 @@ class DeclaredPayload(msgspec.Struct, frozen=True):
 
     @property
     def sha256(self) -> bytes | None:
-        """The 32 bytes that the body's SHA-256 has to be, None when none is declared."""
+        """The body's declared SHA-256 as 32 bytes, or None if no hash is declared."""
         return bytes.fromhex(self.declared) if self.kind is PayloadKind.SHA256 else None
 
 
 UNSIGNED_PAYLOAD = DeclaredPayload(PayloadKind.UNSIGNED, PayloadKind.UNSIGNED.value)
-_SHA256_OF_NOTHING = hashlib.sha256().hexdigest()  # in nearly every request without a body
+_SHA256_OF_NOTHING = hashlib.sha256().hexdigest()  # sent with most requests that have no body
 _KNOWN = {
     kind.value: DeclaredPayload(kind, kind.value)
     for kind in PayloadKind
@@ -82,10 +82,10 @@ _KNOWN = {
 
 
 def parse_payload_hash(value: str) -> DeclaredPayload:
-    """Read ``x-amz-content-sha256``.
+    """Parses ``x-amz-content-sha256``.
 
     Raises:
-        InvalidArgument: the value is neither a SHA-256 nor a word we know.
+        InvalidArgument: the value is neither a SHA-256 nor a known keyword.
     """
     known = _KNOWN.get(value)
     if known is not None:

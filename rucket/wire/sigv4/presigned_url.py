@@ -1,9 +1,9 @@
-"""Authentication by the query: presigned URLs.
+"""Query string authentication for presigned URLs.
 
-The six parameters are ``X-Amz-Algorithm``, ``-Credential``, ``-Date``, ``-Expires``,
-``-SignedHeaders`` and ``-Signature``; ``X-Amz-Security-Token`` and ``X-Amz-Content-Sha256`` may
-join them. All but the signature are signed. Source: S3 API Reference, "Authenticating Requests:
-Using Query Parameters".
+The six required parameters are ``X-Amz-Algorithm``, ``-Credential``, ``-Date``, ``-Expires``,
+``-SignedHeaders`` and ``-Signature``. ``X-Amz-Security-Token`` and ``X-Amz-Content-Sha256`` are
+optional. Every parameter except the signature is signed. Source: S3 API Reference, "Authenticating
+Requests: Using Query Parameters".
 """
 
 from __future__ import annotations
@@ -52,8 +52,8 @@ _REMEMBERED_CLAIM_LENGTH_MAX = 512
 
 
 class _Claim(msgspec.Struct, frozen=True):
-    """All that a query says but the signature: the same each time that a URL is used, and in all
-    URLs that were made in the same second.
+    """The query's fields except the signature. They are cached, because they are the same for every
+    use of a URL and for URLs created in the same second.
     """
 
     scope: CredentialScope
@@ -68,28 +68,28 @@ class _Claim(msgspec.Struct, frozen=True):
 
 
 def parse(request: SignedRequest, region: str) -> ParsedSignature:
-    """Read the claim in the query.
+    """Parses the signature in the query.
 
     Args:
-        request: one whose query has an ``X-Amz-Algorithm``.
+        request: a request whose query has ``X-Amz-Algorithm``.
 
     Raises:
-        AuthorizationQueryParametersError: a parameter is missing, repeated or wrong.
-        MissingSecurityHeader: there is no ``host`` header.
-        AccessDenied: a header that matters isn't signed.
-        InvalidArgument: a declared payload hash that means nothing.
+        AuthorizationQueryParametersError: a parameter is missing, repeated or invalid.
+        MissingSecurityHeader: the ``host`` header is missing.
+        AccessDenied: a required header is not signed.
+        InvalidArgument: the declared payload hash is invalid.
     """
     raw_claim, signature = _split_signature(request.raw_query)
     if not signature:
         raise _incomplete()
-    # Any client can have queries remembered, so long ones aren't.
+    # Clients control the cache keys, so long queries are not cached.
     is_long = len(raw_claim) > _REMEMBERED_CLAIM_LENGTH_MAX
     claim = _read_claim(raw_claim, region) if is_long else _remembered_claim(raw_claim, region)
     headers = request.headers
     check_headers_are_signed(headers, claim.signed | _NEEDNT_BE_SIGNED)
     token = claim.security_token
-    # A presigned URL doesn't know its body, unless it declares it. Some clients send the header of
-    # a signature of their own: it wasn't signed with the URL, and doesn't count.
+    # The payload is unsigned unless the URL declares a hash. Some clients add their own
+    # x-amz-content-sha256 header, which is ignored unless the URL signs it.
     declared = claim.declared_payload
     if _PAYLOAD_HASH in claim.signed:
         declared = headers.get(_PAYLOAD_HASH, declared)
@@ -110,11 +110,11 @@ def parse(request: SignedRequest, region: str) -> ParsedSignature:
 def verify(
     request: SignedRequest, parsed: ParsedSignature, secret_access_key: str, now_ms: int
 ) -> SigningContext:
-    """Check the signature, and that the URL is valid now.
+    """Verifies the signature and that the URL is currently valid.
 
     Raises:
-        AccessDenied: it has expired, or was made more than 15 minutes in the future.
-        SignatureDoesNotMatch: the secret or the request isn't the one that was signed with.
+        AccessDenied: the URL has expired or is dated more than 15 minutes in the future.
+        SignatureDoesNotMatch: the secret or the request differs from what was signed.
     """
     expires_s = parsed.expires_s or 0
     expires_ms = parsed.timestamp_ms + expires_s * 1000
@@ -130,16 +130,16 @@ def verify(
     if parsed.timestamp_ms - now_ms > SKEW_MS_MAX:
         raise AccessDenied("Request is not valid yet", ServerTime=format_iso8601(now_ms))
     if not request.headers.keys() >= set(parsed.signed_headers):
-        # Some clients sign a header and write it into the URL, for the client that follows it.
+        # Some clients sign a header and put its value in the URL for the recipient.
         carried = carried_headers(request.raw_query)
         request = msgspec.structs.replace(request, headers={**carried, **request.headers})
     return verify_signature(request, parsed, secret_access_key)
 
 
 def _split_signature(raw_query: bytes) -> tuple[bytes, str]:
-    """The query without its signature, and the signature; empty if there is none."""
+    """Splits the query into the other parameters and the signature, which is empty if missing."""
     raw_claim, _, signature = raw_query.rpartition(b"&X-Amz-Signature=")
-    if signature.isalnum() and raw_claim:  # the last parameter, as SDKs have it
+    if signature.isalnum() and raw_claim:  # SDKs put the signature last
         return raw_claim, signature.decode()
     parameters = raw_query.split(b"&")
     for place, parameter in enumerate(parameters):
@@ -150,7 +150,9 @@ def _split_signature(raw_query: bytes) -> tuple[bytes, str]:
 
 
 def _read_claim(raw_claim: bytes, region: str) -> _Claim:
-    """Raises AuthorizationQueryParametersError: a parameter is missing, repeated or wrong."""
+    """Parses the query without its signature. Raises AuthorizationQueryParametersError if
+    invalid.
+    """
     parameters = _parameters(raw_claim)
     if not all(parameters.get(name) for name in _REQUIRED):
         raise _incomplete()
@@ -190,7 +192,7 @@ _remembered_claim = lru_cache(maxsize=_REMEMBERED_CLAIMS_MAX)(_read_claim)
 
 
 def _parameters(raw_claim: bytes) -> dict[str, str]:
-    """The ``X-Amz-`` parameters, each at most once."""
+    """Returns the ``X-Amz-`` parameters and rejects duplicates."""
     parameters: dict[str, str] = {}
     for parameter in raw_claim.split(b"&"):
         name, value = _parameter(parameter)
@@ -210,7 +212,7 @@ def _parameter(raw: bytes) -> tuple[str, str]:
 
 
 def _expires(text: str) -> int:
-    """Seconds; 0 is a lifetime that S3 accepts here and has expired when it is looked at."""
+    """Parses the lifetime in seconds. As in S3, 0 is accepted here and fails later as expired."""
     digits = text.removeprefix("-")
     if not (digits.isascii() and digits.isdigit()):
         raise AuthorizationQueryParametersError("X-Amz-Expires should be a number")

@@ -1,14 +1,13 @@
-"""The shared parts of header and query authentication: scopes, signing keys, comparing signatures.
+"""Code shared by header and query authentication: scopes, signing keys and signature comparison.
 
-Verification has two steps, so that the caller looks up the secret in between::
+Verification has two steps, so that the caller can look up the secret in between::
 
     parse(request)  ->  ParsedSignature  ->  (secret)  ->  verify(...)  ->  SigningContext
 
-Nothing of a ``ParsedSignature`` is to be believed before ``verify`` has returned. A signing key
-serves one secret for one day, so that the last ones are remembered, by the secret as well: a
-replaced one is never answered with an old key. Objects made for every request are Structs: frozen
-dataclasses that C fills in, in a tenth of the time. Source: S3 API Reference, "Authenticating
-Requests (AWS Signature Version 4)".
+Do not trust a ``ParsedSignature`` until ``verify`` has returned. A signing key is valid for a day,
+so recent keys are cached. The cache key includes the secret, so a replaced secret never yields an
+old key. Per-request objects are Structs, which are ten times faster to create than dataclasses.
+Source: S3 API Reference, "Authenticating Requests (AWS Signature Version 4)".
 """
 
 from __future__ import annotations
@@ -50,10 +49,10 @@ UNSUPPORTED_MECHANISM = (
 
 
 class MalformedClaimError(ValueError):
-    """A credential or a list of signed headers can't be read; callers add its place.
+    """A credential or signed header list is malformed. Callers add where it appeared.
 
     Args:
-        region: the region that would have been right, when it is the region that is wrong.
+        region: the expected region, if the region was wrong.
     """
 
     def __init__(self, reason: str, region: str = "") -> None:
@@ -64,7 +63,7 @@ class MalformedClaimError(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class CredentialScope:
-    """A credential: the access key, with day, region and service."""
+    """A credential, which consists of the access key, day, region and service."""
 
     access_key_id: str
     day: str
@@ -73,18 +72,18 @@ class CredentialScope:
 
     @property
     def text(self) -> str:
-        """``day/region/service/aws4_request``, as it is signed."""
+        """The scope as it is signed: ``day/region/service/aws4_request``."""
         return f"{self.day}/{self.region}/{self.service}/aws4_request"
 
 
 class ParsedSignature(msgspec.Struct, frozen=True):
-    """A request's claim to be signed, not verified yet.
+    """A parsed but unverified signature.
 
     Args:
-        signed_headers: lower-case names in the client's order.
-        timestamp: ``YYYYMMDDTHHMMSSZ``.
-        expires_s: lifetime of a presigned URL, None for header authentication.
-        canonical_query: the signed part of the query, where it is known already.
+        signed_headers: the lowercase header names, in the client's order.
+        timestamp: the signing time as ``YYYYMMDDTHHMMSSZ``.
+        expires_s: the lifetime of a presigned URL, or None for header authentication.
+        canonical_query: the signed part of the query, if it has already been computed.
     """
 
     access_key_id: str
@@ -100,13 +99,13 @@ class ParsedSignature(msgspec.Struct, frozen=True):
 
 
 class SigningContext(msgspec.Struct, frozen=True):
-    """The signing context of a verified request, by which its body's chunks are signed.
+    """The values from a verified request that are needed to verify its chunk signatures.
 
     Args:
-        signing_key: 32 bytes, derived from the secret; never logged.
+        signing_key: 32 bytes derived from the secret. Never log this value.
         scope: ``day/region/service/aws4_request``.
         timestamp: ``YYYYMMDDTHHMMSSZ``.
-        seed_signature: the request's signature, which the first chunk's builds on.
+        seed_signature: the request's signature, from which the first chunk's signature chains.
     """
 
     signing_key: bytes
@@ -119,17 +118,17 @@ class SigningContext(msgspec.Struct, frozen=True):
 def parse_credential(
     credential: str, region: str, services: frozenset[str] = S3_ALONE
 ) -> CredentialScope:
-    """Read ``access key/day/region/service/aws4_request``.
+    """Parses ``access key/day/region/service/aws4_request``.
 
-    Clients that know no region sign with an empty one or with ``us-east-1``: both are taken.
+    An empty region and ``us-east-1`` are accepted, because clients without a region use them.
 
     Args:
-        credential: as sent; the access key may hold slashes.
-        region: the server's; behind blanks replicating regions, whose clients may come here.
-        services: that the request may be for.
+        credential: the value as sent. The access key may contain slashes.
+        region: the server's region, followed by the peer regions, separated by spaces.
+        services: the service names that the request may be signed for.
 
     Raises:
-        MalformedClaimError: it is something else.
+        MalformedClaimError: the credential is invalid.
     """
     if len(credential) > _CREDENTIAL_LENGTH_MAX:
         raise MalformedClaimError("the Credential is too long.")
@@ -159,11 +158,11 @@ def parse_credential(
 
 
 def split_signed_headers(text: str) -> tuple[tuple[str, ...], frozenset[str]]:
-    """``a;b;c`` as names in order, and as a set.
+    """Splits ``a;b;c`` and returns the names both in order and as a set.
 
     Raises:
-        MalformedClaimError: a name stands there twice. Each repetition would add the header's value
-            to the canonical request once more: a few KiB sent could become GiB here.
+        MalformedClaimError: a name is repeated. Each repetition would add the header's value to the
+            canonical request again, so a few KiB of input could expand to GiB.
     """
     names = tuple(text.split(";"))
     distinct = frozenset(names)
@@ -173,12 +172,11 @@ def split_signed_headers(text: str) -> tuple[tuple[str, ...], frozenset[str]]:
 
 
 def check_headers_are_signed(headers: Mapping[str, str], signed: frozenset[str]) -> None:
-    """Headers that change a request's meaning have to be signed: ``host`` and every ``x-amz-``
-    header.
+    """Checks that ``host`` and every ``x-amz-`` header are signed, because they affect the request.
 
     Raises:
-        MissingSecurityHeader: there is no host to sign.
-        AccessDenied: a header isn't signed; ``HeadersNotSigned`` names it.
+        MissingSecurityHeader: the ``host`` header is missing.
+        AccessDenied: a header is not signed. ``HeadersNotSigned`` lists the headers.
     """
     if "host" not in headers:
         raise MissingSecurityHeader(MissingHeaderName="host")
@@ -190,7 +188,7 @@ def check_headers_are_signed(headers: Mapping[str, str], signed: frozenset[str])
 
 
 def headers_not_signed(names: Iterable[str]) -> AccessDenied:
-    """The error for headers that anybody could have added on the way."""
+    """Builds the error for unsigned headers, which could have been added in transit."""
     return AccessDenied(
         "There were headers present in the request which were not signed",
         HeadersNotSigned=", ".join(names),
@@ -207,10 +205,10 @@ def signing_key(secret_access_key: str, day: str, region: str, service: str) -> 
 
 
 def sign(key: bytes, text: str) -> str:
-    """The signature of a string to sign: 64 lower-case hexadecimal digits.
+    """Signs a string and returns 64 lowercase hexadecimal digits.
 
-    An HMAC-SHA256 (RFC 2104 §2) whose hashes have taken in the key already: a request costs half as
-    much as with `hmac.digest`, which sets both up.
+    This is HMAC-SHA256 (RFC 2104 §2) with cached keyed hash states, which costs half as much as
+    `hmac.digest`.
     """
     keyed_inner, keyed_outer = _keyed_hashes(key)
     inner = keyed_inner.copy()
@@ -229,10 +227,10 @@ def _keyed_hashes(key: bytes) -> tuple[Hash, Hash]:
 def verify_signature(
     request: SignedRequest, parsed: ParsedSignature, secret_access_key: str
 ) -> SigningContext:
-    """Compute the signature and compare it in constant time.
+    """Computes the signature and compares it in constant time.
 
     Raises:
-        SignatureDoesNotMatch: with all that a client needs to find its mistake.
+        SignatureDoesNotMatch: the error includes the details that a client needs for debugging.
     """
     scope = parsed.scope
     canonical = canonical_request(

@@ -1,7 +1,7 @@
-"""The client's side of Signature Version 4: signs the requests of our command line and our tests.
+"""The client side of Signature Version 4, which signs Rucket's outgoing requests.
 
-Takes the moment as a value and reads no clock. The host has to be among the request's headers.
-Source: S3 API Reference, "Authenticating Requests (AWS Signature Version 4)".
+The caller passes in the time, and the request must include a host header. Source: S3 API Reference,
+"Authenticating Requests (AWS Signature Version 4)".
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ _NEVER_SIGNED = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class SigningCredentials:
-    """The credentials of a signer.
+    """The credentials for signing requests.
 
     Args:
-        secret_access_key: never sent.
-        service: the addressed one; another one than S3 where we are a client of others.
+        secret_access_key: the secret, which is never sent.
+        service: the service to sign for. It differs from S3 for other APIs, such as EC2.
     """
 
     access_key_id: str
@@ -45,11 +45,11 @@ def sign_headers(
     now_ms: int,
     payload_hash: str = PayloadKind.UNSIGNED.value,
 ) -> dict[str, str]:
-    """Sign with an ``Authorization`` header.
+    """Signs a request with an ``Authorization`` header.
 
     Args:
-        request: as it will be sent; ``host`` is required, all its headers are signed.
-        payload_hash: the body's SHA-256 in hexadecimal, or one of S3's words.
+        request: the request to send. It must have ``host``, and all its headers are signed.
+        payload_hash: the body's hexadecimal SHA-256, or a keyword such as UNSIGNED-PAYLOAD.
 
     Returns:
         The headers to add: ``x-amz-date``, ``x-amz-content-sha256`` and ``authorization``.
@@ -69,12 +69,12 @@ def sign_headers(
 def presign_query(
     request: SignedRequest, credentials: SigningCredentials, now_ms: int, expires_s: int
 ) -> bytes:
-    """Sign with the query.
+    """Signs a request as a presigned URL.
 
     Args:
-        request: as it will be sent; ``host`` is required, all its headers are signed and have to
-            be sent with the URL.
-        expires_s: lifetime, 1 to 604,800.
+        request: the request to send. It must have ``host``. All its headers are signed and must be
+            sent with the URL.
+        expires_s: the lifetime in seconds, from 1 to 604,800.
 
     Returns:
         The whole query of the presigned URL, without the question mark.
@@ -111,7 +111,7 @@ def _signature(
     timestamp: str,
     payload_hash: str,
 ) -> tuple[str, str]:
-    """The credential scope and the signature."""
+    """Returns the credential scope and the signature."""
     scope = _scope(credentials, timestamp)
     key = signing_key(
         credentials.secret_access_key, timestamp[:8], credentials.region, credentials.service

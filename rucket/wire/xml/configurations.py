@@ -1,5 +1,7 @@
-"""Reads and writes the XML of bucket configurations: their values have its shape
-(`rucket.model.configurations`), so that one reader and one writer serve all.
+"""A generic XML reader and writer for bucket configurations.
+
+The types in `rucket.model.configurations` mirror the XML structure, so the same code handles all of
+them.
 """
 
 from __future__ import annotations
@@ -25,18 +27,18 @@ class _Field(NamedTuple):
     name: str
     element: str
     repeats: bool
-    kind: type[Configuration] | None  # of the children; None for text
-    is_any_text: bool  # where white space counts
+    kind: type[Configuration] | None  # the type of nested elements, or None for text
+    is_any_text: bool  # whether whitespace is significant
 
 
 def read_configuration(body: bytes, root: str, kind: type[T]) -> T:
-    """The value in a request's document.
+    """Parses a request document into a configuration.
 
     Raises:
-        MalformedXML: it isn't that.
-        OperationNotImplemented: it has an element that `kind` doesn't have. The configuration would
-            differ from the client's.
-        MaxMessageLengthExceeded: it is longer than `CONFIGURATION_SIZE_BYTES_MAX`.
+        MalformedXML: the document does not match `kind`.
+        OperationNotImplemented: the document has an element that `kind` lacks. Ignoring it would
+            store a different configuration than the client intended.
+        MaxMessageLengthExceeded: the document is longer than `CONFIGURATION_SIZE_BYTES_MAX`.
     """
     element = parse_document(body, root, CONFIGURATION_SIZE_BYTES_MAX)
     try:
@@ -48,7 +50,7 @@ def read_configuration(body: bytes, root: str, kind: type[T]) -> T:
 def write_configuration(
     configuration: Configuration, root: str, namespace: str = NAMESPACE
 ) -> bytes:
-    """The document of a response."""
+    """Renders a configuration as a response document."""
     return document(root, _write(configuration), namespace=namespace)
 
 
@@ -111,7 +113,7 @@ def _fields(kind: type[Configuration]) -> tuple[_Field, ...]:
 
 
 def _options(hint: Any) -> list[Any]:
-    """The types of a value, but for None."""
+    """Returns the members of a type hint, excluding None."""
     is_union = typing.get_origin(hint) in (types.UnionType, typing.Union)
     options = typing.get_args(hint) if is_union else (hint,)
     return [option for option in options if option is not type(None)]

@@ -1,7 +1,7 @@
-"""Text in XML. Source: XML 1.0 §2.2, §2.4.
+"""Escapes text for XML. Source: XML 1.0 §2.2, §2.4.
 
-Keys may hold characters that XML 1.0 can't carry. S3 writes them as character references all the
-same, which strict parsers refuse: hence ``encoding-type=url``.
+Keys may contain characters that XML 1.0 does not allow. S3 still writes them as character
+references, which strict parsers reject. Clients use ``encoding-type=url`` to avoid this.
 """
 
 from __future__ import annotations
@@ -16,13 +16,15 @@ _CHANGED_BY_DECODING = re.compile("[%+\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]")
 
 
 def escape(text: str) -> str:
-    """``text`` as the content of an element; the result can always be encoded as UTF-8."""
+    """Escapes ``text`` for use as element content. The result is always encodable as UTF-8."""
     return _UNSAFE.sub(_reference, text) if _UNSAFE.search(text) else text
 
 
 def escape_legibly(text: str) -> str:
-    """The same with U+FFFD for characters that XML can't carry: where a client can't ask for
-    another encoding, one such key would cost it the whole answer.
+    """Like `escape`, but replaces characters that XML forbids with U+FFFD.
+
+    Use this where a client cannot request URL encoding, because a single such key would make the
+    whole response unparsable.
     """
     return escape(_LACKING.sub("\ufffd", text))
 
@@ -33,11 +35,11 @@ def _reference(match: re.Match[str]) -> str:
 
 
 def prefix_element(prefix: str, *, url_encoded: bool) -> str:
-    """The requested prefix in the answer of a listing.
+    """Renders the Prefix element of a listing response.
 
-    With ``encoding-type=url`` some clients decode it and some don't: botocore of ListObjects, and
-    the first Java SDK of ListMultipartUploads, leave it alone. So only characters are encoded that
-    decoding would change, or XML can't carry.
+    With ``encoding-type=url``, only some clients decode the prefix. botocore (ListObjects) and the
+    first Java SDK (ListMultipartUploads) do not. Therefore, only the characters that decoding would
+    change or that XML forbids are encoded.
     """
     if url_encoded:
         prefix = _CHANGED_BY_DECODING.sub(lambda match: quote(match.group()), prefix)

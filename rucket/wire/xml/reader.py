@@ -1,9 +1,10 @@
-"""Reads the request documents, hardened.
+"""A hardened parser for XML request documents.
 
-A body is untrusted: its size, depth and number of elements are bounded; a DTD is refused, and with
-it every entity but the five of XML itself; a declared encoding counts only where it isn't UTF-8.
-Names count without their namespace, since clients leave it out or use an old one. Elements we don't
-know are skipped, as S3 does; everything else unexpected is ``MalformedXML``. Source: S3 API
+Request bodies are untrusted, so their size, depth and element count are limited. DTDs are rejected,
+which leaves only the five predefined entities. A declared encoding is used only if the body is not
+valid UTF-8. Namespaces are ignored, because clients omit them or use outdated values.
+
+As in S3, unknown elements are skipped. Anything else unexpected is ``MalformedXML``. Source: S3 API
 Reference, "DeleteObjects", "CompleteMultipartUpload", "CreateBucket", "PutBucketEncryption".
 """
 
@@ -34,15 +35,17 @@ _DECLARED_ENCODING = re.compile(
     rb"""<\?xml\s[^>]{1,64}?\sencoding\s{0,8}=\s{0,8}["']([A-Za-z0-9-]{1,16})["']"""
 )
 _ENCODINGS = frozenset({b"iso-8859-1", b"iso-8859-15", b"windows-1252"})
-"""Encodings that editors save in, a byte for each character; a declaration loads no other codec."""
+"""The single-byte encodings that editors commonly use. A declaration cannot load any other
+codec.
+"""
 
-_CHARACTER_SIZE_BYTES_MAX = 3  # of theirs in UTF-8
+_CHARACTER_SIZE_BYTES_MAX = 3  # the UTF-8 size of a character from those encodings
 
 _CONTROL_CHARACTER = re.compile(
     rb"[\x01-\x08\x0b\x0c\x0e-\x1f]"
     rb"|&#(?:x0*([1-8bcefBCEF]|1[0-9a-fA-F])|0*([1-8]|1[124-9]|2[0-9]|3[01]));"
 )
-_FIRST_STAND_IN = 0xFDD0  # of 32
+_FIRST_STAND_IN = 0xFDD0  # the first of 32 noncharacters
 _CHARACTERS = {_FIRST_STAND_IN + code: code for code in range(32)}
 _STAND_INS = frozenset(map(chr, _CHARACTERS))
 _CHECKSUM = "Checksum"
@@ -51,14 +54,14 @@ _CHECKSUM_ELEMENTS = {f"{_CHECKSUM}{algorithm.value}": algorithm for algorithm i
 
 @dataclass(frozen=True, slots=True)
 class ObjectToDelete:
-    """An object of a DeleteObjects request, and the conditions on deleting it.
+    """An entry of a DeleteObjects request, with its conditions.
 
     Args:
-        key: as given, not checked for its length.
+        key: the key, whose length has not been validated.
         version_id: None for the current version.
-        etag: without quotes.
-        size_bytes: delete only an object of this size.
-        last_modified_ms: delete only an object of this time.
+        etag: the required ETag, without quotes.
+        size_bytes: the required size.
+        last_modified_ms: the required modification time.
     """
 
     key: str
@@ -78,7 +81,9 @@ class Delete:
 
 @dataclass(frozen=True, slots=True)
 class CompletedPart:
-    """A part of a CompleteMultipartUpload request; the ETag without quotes, checksums as sent."""
+    """A part in a CompleteMultipartUpload request. The ETag is unquoted, and checksums are as
+    sent.
+    """
 
     part_number: int
     etag: str
@@ -94,7 +99,9 @@ class CompleteMultipartUpload:
 
 @dataclass(frozen=True, slots=True)
 class CreateBucketConfiguration:
-    """A CreateBucket request; None stands for no constraint. Tags as given, not checked."""
+    """A CreateBucket request. The location is None if unconstrained, and the tags are
+    unvalidated.
+    """
 
     location_constraint: str | None = None
     tags: tuple[tuple[str, str], ...] = ()
@@ -102,12 +109,12 @@ class CreateBucketConfiguration:
 
 @dataclass(frozen=True, slots=True)
 class ServerSideEncryptionConfiguration:
-    """A PutBucketEncryption request: its one rule.
+    """The single rule of a PutBucketEncryption request.
 
     Attributes:
-        algorithm: as given; not checked. Empty where the rule has none.
-        kms_key_id: None if there is none.
-        blocked: kinds of encryption that the bucket refuses; as given.
+        algorithm: the unvalidated algorithm. Empty if the rule has none.
+        kms_key_id: the KMS key, or None.
+        blocked: the unvalidated encryption types that the bucket rejects.
     """
 
     algorithm: str
@@ -117,11 +124,11 @@ class ServerSideEncryptionConfiguration:
 
 
 def read_delete(body: bytes) -> Delete:
-    """Read a DeleteObjects request.
+    """Parses a DeleteObjects request.
 
     Raises:
-        MalformedXML: it isn't one, or has no object, or more than 1,000.
-        MaxMessageLengthExceeded: it is longer than ``DELETE_SIZE_BYTES_MAX``.
+        MalformedXML: the document is invalid, or does not have 1 to 1,000 objects.
+        MaxMessageLengthExceeded: the body is longer than ``DELETE_SIZE_BYTES_MAX``.
     """
     try:
         root = parse_document(body, "Delete", DELETE_SIZE_BYTES_MAX)
@@ -138,11 +145,11 @@ def read_delete(body: bytes) -> Delete:
 
 
 def read_complete_multipart_upload(body: bytes) -> CompleteMultipartUpload:
-    """Read a CompleteMultipartUpload request.
+    """Parses a CompleteMultipartUpload request.
 
     Raises:
-        MalformedXML: it isn't one, or has no part, or more than 10,000.
-        MaxMessageLengthExceeded: it is longer than ``COMPLETE_SIZE_BYTES_MAX``.
+        MalformedXML: the document is invalid, or does not have 1 to 10,000 parts.
+        MaxMessageLengthExceeded: the body is longer than ``COMPLETE_SIZE_BYTES_MAX``.
     """
     root = parse_document(body, "CompleteMultipartUpload", COMPLETE_SIZE_BYTES_MAX)
     parts = root.children_named("Part")
@@ -152,11 +159,11 @@ def read_complete_multipart_upload(body: bytes) -> CompleteMultipartUpload:
 
 
 def read_create_bucket_configuration(body: bytes) -> CreateBucketConfiguration:
-    """Read the body of a CreateBucket request, which may be empty.
+    """Parses the body of a CreateBucket request, which may be empty.
 
     Raises:
-        MalformedXML: it isn't one.
-        MaxMessageLengthExceeded: it is longer than ``CREATE_BUCKET_SIZE_BYTES_MAX``.
+        MalformedXML: the document is invalid.
+        MaxMessageLengthExceeded: the body is longer than ``CREATE_BUCKET_SIZE_BYTES_MAX``.
     """
     if not body.strip():
         return CreateBucketConfiguration()
@@ -170,12 +177,12 @@ def read_create_bucket_configuration(body: bytes) -> CreateBucketConfiguration:
 
 
 def read_server_side_encryption_configuration(body: bytes) -> ServerSideEncryptionConfiguration:
-    """Read a PutBucketEncryption request.
+    """Parses a PutBucketEncryption request.
 
     Raises:
-        MalformedXML: it isn't one, or hasn't exactly one rule that names an algorithm, or blocked
-            kinds.
-        MaxMessageLengthExceeded: it is longer than ``BUCKET_ENCRYPTION_SIZE_BYTES_MAX``.
+        MalformedXML: the document is invalid, or does not have exactly one rule with an algorithm
+            or blocked types.
+        MaxMessageLengthExceeded: the body is longer than ``BUCKET_ENCRYPTION_SIZE_BYTES_MAX``.
     """
     root = parse_document(
         body, "ServerSideEncryptionConfiguration", BUCKET_ENCRYPTION_SIZE_BYTES_MAX
@@ -202,27 +209,27 @@ def read_server_side_encryption_configuration(body: bytes) -> ServerSideEncrypti
 
 @dataclass(slots=True)
 class Element:
-    """An element while and after it is read; either text or children mean something."""
+    """A parsed XML element, which has either text or children."""
 
     name: str
     text: str = ""
     children: list[Element] = field(default_factory=list)
 
     def children_named(self, name: str) -> list[Element]:
-        """The children of that name, in order; text beside them isn't expected."""
+        """Returns the children with this name, in order. Rejects mixed content."""
         if self.text.strip():
             raise MalformedXML
         return [child for child in self.children if child.name == name]
 
     def only_child(self, name: str) -> Element:
-        """The child of that name, of which there has to be one."""
+        """Returns the child with this name, which must occur exactly once."""
         found = self.children_named(name)
         if len(found) != 1:
             raise MalformedXML
         return found[0]
 
     def optional_text(self, name: str) -> str | None:
-        """The text of the one child of that name, None when there is none."""
+        """Returns the text of the only child with this name, or None if there is no such child."""
         found = self.children_named(name)
         if not found:
             return None
@@ -231,7 +238,7 @@ class Element:
         return found[0].text
 
     def required_text(self, name: str) -> str:
-        """The text of the one child of that name, which can't be empty."""
+        """Returns the text of the only child with this name, which must not be empty."""
         text = self.optional_text(name)
         if not text:
             raise MalformedXML
@@ -239,7 +246,7 @@ class Element:
 
 
 class _TreeBuilder:
-    """Builds a tree of expat's events, within the limits."""
+    """Builds an element tree from expat events and enforces the limits."""
 
     def __init__(self) -> None:
         self.root: Element | None = None
@@ -270,11 +277,11 @@ def _refuse(*_declaration: object) -> NoReturn:
 
 
 def parse_document(body: bytes, root_name: str, size_bytes_max: int) -> Element:
-    """The outermost element of a document.
+    """Parses a document and returns its root element.
 
     Raises:
-        MalformedXML: it isn't one with this root.
-        MaxMessageLengthExceeded: it is longer than `size_bytes_max`.
+        MalformedXML: the document is invalid or has a different root.
+        MaxMessageLengthExceeded: the body is longer than `size_bytes_max`.
     """
     if len(body) > size_bytes_max:
         raise MaxMessageLengthExceeded(MaxMessageLengthBytes=str(size_bytes_max))
@@ -305,35 +312,38 @@ def _parse(body: bytes) -> Element | None:
 
 
 def _transcoded(body: bytes) -> bytes | None:
-    """A document in UTF-8 that was saved as something else, and says so; None for any other."""
+    """Converts a document from its declared encoding to UTF-8. Returns None if that does not
+    apply.
+    """
     declared = _DECLARED_ENCODING.match(body)
     if declared is None or declared[1].lower() not in _ENCODINGS:
         return None
     with suppress(UnicodeDecodeError):
         body.decode()
-        return None  # some clients declare another encoding than they send
+        return None  # some clients declare another encoding but send UTF-8
     with suppress(UnicodeDecodeError):
         return body.decode(declared[1].decode()).encode()
     return None
 
 
 def _parse_with_control_characters(body: bytes) -> Element:
-    """A DeleteObjects request with characters in its keys that XML 1.0 can't hold. Many clients
-    write them all the same, and couldn't empty a bucket that has such a key. Unicode has as many
-    code points that are never characters: they stand in for them while expat reads.
+    """Parses a DeleteObjects request whose keys contain control characters that XML 1.0 forbids.
+
+    Many clients send such characters, and could not otherwise empty a bucket with such a key. The
+    characters are replaced with Unicode noncharacters during parsing and restored afterwards.
 
     Raises:
-        MalformedXML: there are none, or there are other errors.
+        MalformedXML: the document has no such characters, or has other errors.
     """
     body, count = _CONTROL_CHARACTER.subn(_stand_in, body)
-    if not count or b"<!" in body:  # where a reference may be text
+    if not count or b"<!" in body:  # a reference may be literal in CDATA or a comment
         raise MalformedXML
     root = parse_document(body, "Delete", DELETE_SIZE_BYTES_MAX)
     for element in root.children:
         for child in element.children:
             count -= sum(character in _STAND_INS for character in child.text)
             child.text = child.text.translate(_CHARACTERS)
-    if count:  # the client's own are among them, or some weren't in keys
+    if count:  # the client sent noncharacters, or some were outside keys
         raise MalformedXML
     return root
 

@@ -1,9 +1,9 @@
-"""Renders the response documents.
+"""Renders XML response documents.
 
-ETags are without quotes, times are milliseconds since the epoch, keys are text as the client gave
-it; ``url_encoded`` answers ``encoding-type=url``. Owners are the display names of those users whom
-the answer names, by canonical id. Text is put together by f-strings: a listing of 1,000 keys is the
-hot one. Source: S3 API Reference, the page of each operation.
+ETags are passed without quotes, times as milliseconds since the epoch, and keys as the client sent
+them. ``url_encoded`` corresponds to ``encoding-type=url``. `owners` maps canonical IDs to display
+names. Documents are built with f-strings, because listing 1,000 keys is a hot path. Source: S3 API
+Reference, the page of each operation.
 """
 
 from __future__ import annotations
@@ -37,8 +37,8 @@ NAMESPACE = "http://s3.amazonaws.com/doc/2006-03-01/"
 
 
 def document(root: str, *contents: str, namespace: str = NAMESPACE) -> bytes:
-    """A document with this outermost element. It is put together once: a page of a listing is some
-    300 KiB.
+    """Wraps `contents` in a root element. It joins them only once, because a listing is about 300
+    KiB.
     """
     start = f'{DECLARATION}<{root} xmlns="{namespace}">'
     return "".join([start, *contents, f"</{root}>"]).encode()
@@ -52,7 +52,7 @@ def write_list_all_my_buckets(
     prefix: str | None = None,
     next_token: str | None = None,
 ) -> bytes:
-    """ListBuckets."""
+    """Renders the ListBuckets response."""
     entries = "".join(
         f"<Bucket><Name>{escape(bucket.name)}</Name>"
         f"<CreationDate>{format_iso8601(physical_ms_of(bucket.created_hlc))}</CreationDate>"
@@ -68,7 +68,7 @@ def write_list_all_my_buckets(
 
 
 def write_location_constraint(location: str) -> bytes:
-    """GetBucketLocation; an empty ``location`` is us-east-1's."""
+    """Renders the GetBucketLocation response. An empty ``location`` means us-east-1."""
     return document("LocationConstraint", escape(location))
 
 
@@ -79,7 +79,9 @@ def write_server_side_encryption_configuration(
     is_bucket_key_enabled: bool,
     blocked: Sequence[str] = (),
 ) -> bytes:
-    """GetBucketEncryption; without an algorithm the rule has only the blocked kinds."""
+    """Renders the GetBucketEncryption response. Without an algorithm, it lists only blocked
+    types.
+    """
     default = (
         f"<SSEAlgorithm>{escape(algorithm)}</SSEAlgorithm>{_optional('KMSMasterKeyID', kms_key_id)}"
     )
@@ -103,11 +105,12 @@ def write_list_bucket(
     *,
     url_encoded: bool,
 ) -> bytes:
-    """ListObjects, version 1. NextMarker is given only with a delimiter; without one the client
-    takes the last key.
+    """Renders the ListObjects (version 1) response.
+
+    NextMarker is included only with a delimiter. Otherwise, the client continues from the last key.
 
     Args:
-        restores: the elements about restored objects, by key.
+        restores: the RestoreStatus elements, by key.
     """
     encode = _key_encoder(url_encoded)
     return document(
@@ -134,7 +137,7 @@ def write_list_bucket_v2(
     next_token: str | None = None,
     start_after: str | None = None,
 ) -> bytes:
-    """ListObjectsV2."""
+    """Renders the ListObjectsV2 response."""
     encode = _key_encoder(url_encoded)
     key_count = len(page.objects) + len(page.common_prefixes)
     return document(
@@ -160,7 +163,7 @@ def write_list_versions(
     *,
     url_encoded: bool,
 ) -> bytes:
-    """ListObjectVersions."""
+    """Renders the ListObjectVersions response."""
     encode = _key_encoder(url_encoded)
     versions = [
         _version(entry, owners, encode, restore_element)
@@ -186,7 +189,7 @@ def write_delete(
     *,
     is_quiet: bool = False,
 ) -> bytes:
-    """DeleteObjects. Whoever asks it to be quiet hears of failures alone."""
+    """Renders the DeleteObjects response. In quiet mode, it lists only failures."""
     deleted = [
         _deleted(item, outcome)
         for item, outcome in results
@@ -202,7 +205,7 @@ def write_delete(
 
 
 def write_copy(root: str, etag: str, modified_ms: int, checksum: Checksum | None) -> bytes:
-    """CopyObject and UploadPartCopy, which differ in `root`."""
+    """Renders the CopyObject or UploadPartCopy response, depending on `root`."""
     return document(
         root,
         f"<LastModified>{format_iso8601(modified_ms)}</LastModified>"
@@ -211,7 +214,7 @@ def write_copy(root: str, etag: str, modified_ms: int, checksum: Checksum | None
 
 
 def write_initiate_multipart_upload(bucket: str, key: str, upload_id: str) -> bytes:
-    """CreateMultipartUpload."""
+    """Renders the CreateMultipartUpload response."""
     return document(
         "InitiateMultipartUploadResult",
         f"<Bucket>{escape(bucket)}</Bucket><Key>{escape(key)}</Key><UploadId>{upload_id}</UploadId>",
@@ -221,7 +224,7 @@ def write_initiate_multipart_upload(bucket: str, key: str, upload_id: str) -> by
 def write_complete_multipart_upload(
     location: str, bucket: str, key: str, etag: str, checksum: Checksum | None
 ) -> bytes:
-    """CompleteMultipartUpload; `location` is the object's URL."""
+    """Renders the CompleteMultipartUpload response. `location` is the object's URL."""
     return document(
         "CompleteMultipartUploadResult",
         f"<Location>{escape(location)}</Location><Bucket>{escape(bucket)}</Bucket>"
@@ -240,7 +243,7 @@ def write_list_parts(
     after: int,
     limit: int,
 ) -> bytes:
-    """ListParts."""
+    """Renders the ListParts response."""
     parts = "".join(
         f"<Part><PartNumber>{number}</PartNumber>"
         f"<LastModified>{format_iso8601(physical_ms_of(part.hlc))}</LastModified>"
@@ -269,7 +272,7 @@ def write_list_multipart_uploads(
     *,
     url_encoded: bool,
 ) -> bytes:
-    """ListMultipartUploads."""
+    """Renders the ListMultipartUploads response."""
     encode = _key_encoder(url_encoded)
     return document(
         "ListMultipartUploadsResult",
@@ -287,12 +290,12 @@ def write_list_multipart_uploads(
 
 
 def boolean_element(name: str, value: bool) -> str:  # noqa: FBT001 - the element's name says it
-    """``<name>true</name>``, or false."""
+    """Renders ``<name>true</name>`` or ``<name>false</name>``."""
     return f"<{name}>{'true' if value else 'false'}</{name}>"
 
 
 def user_elements(canonical_id: str, display_name: str) -> str:
-    """A user, as documents show one."""
+    """Renders the ID and DisplayName elements of a user."""
     return f"<ID>{escape(canonical_id)}</ID><DisplayName>{escape(display_name)}</DisplayName>"
 
 
@@ -301,7 +304,7 @@ def _key_encoder(url_encoded: bool) -> Encode:  # noqa: FBT001
 
 
 def _url_encode(text: str) -> str:
-    """``/`` stays and a space is ``%20``; nothing of the result needs escaping."""
+    """Percent-encodes everything except ``/``. The result needs no XML escaping."""
     return uri_encode(text.encode("utf-8", "surrogatepass"), keep_slash=True)
 
 
@@ -325,7 +328,7 @@ def _owner(element: str, canonical_id: str, owners: Owners) -> str:
 def _contents(
     entries: Sequence[ListedObject], owners: Owners, restores: Mapping[str, str], encode: Encode
 ) -> list[str]:
-    """The entries, in one pass: with a thousand of them, the cost of each counts."""
+    """Renders the listing entries in a single pass, because a page can have a thousand entries."""
     owner_elements = {owner_id: _owner("Owner", owner_id, owners) for owner_id in owners}
     contents = [
         f"<Contents><Key>{key}</Key>"
@@ -344,12 +347,12 @@ def _contents(
 
 
 def _encoded_keys(keys: Sequence[str], encode: Encode) -> Sequence[str]:
-    """The keys, encoded. Most need no encoding; one look at all of them together tells."""
+    """Encodes the keys. A single check of all keys skips the work in the common case."""
     return keys if is_unreserved("".join(keys)) else [encode(key) for key in keys]
 
 
 def _checksum_elements(checksum: Checksum | None) -> str:
-    """The kind of an entry's checksum, as listings have it without the value."""
+    """Renders the checksum algorithm and type of a listing entry, which has no checksum value."""
     if checksum is None:
         return ""
     return (
@@ -367,7 +370,7 @@ def _common_prefixes(prefixes: Sequence[str], encode: Encode) -> list[str]:
 
 
 def _next_markers(last: ListedVersion | str, encode: Encode) -> str:
-    """A common prefix has no version to go on after."""
+    """Renders the next markers. A common prefix has no version ID marker."""
     if isinstance(last, str):
         return f"<NextKeyMarker>{encode(last)}</NextKeyMarker>"
     return (
@@ -417,7 +420,7 @@ def _checksum(checksum: Checksum | None, *, with_type: bool) -> str:
 
 
 def _users_of(upload: MultipartUpload, owners: Owners) -> str:
-    """The initiator of an upload, the owner of its object, and its storage class."""
+    """Renders an upload's initiator, owner and storage class."""
     return (
         f"{_owner('Initiator', upload.initiator_id, owners)}"
         f"{_owner('Owner', upload.template.owner_id, owners)}"

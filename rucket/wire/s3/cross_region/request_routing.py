@@ -3,12 +3,11 @@
 ::
 
     GET, HEAD of an object   HomeRegion ──> the home region, or this region after a pull if the home
-                                            region may lack a change from here
+                                            region may lack a local change
                              LocalFirst, Any ──> other regions, if the object is missing here
     delete with Object Lock  push the versions ──> the home region deletes them ──> pull the result
-    part of an upload        the region that created the upload
-    (`rucket.wire.s3.cross_region.upload_routing`) change or copy           this region, after it
-    has fetched an object that is missing here
+    part of an upload        the region that created the upload (`upload_routing`)
+    change or copy           this region, after it has fetched an object that is missing here
 
 Conditional writes are routed when they are committed (`rucket.service.geo.coordination`).
 """
@@ -191,7 +190,7 @@ async def _delete_at_home(
 
 
 def _listed_objects(document: bytes) -> list[ObjectRef]:
-    """Return the valid entries of a DeleteObjects request. The home region reports the others."""
+    """Return the valid entries of a DeleteObjects request. The home region reports the rest."""
     refs = []
     for item in read_delete(document).objects:
         with suppress(S3Error):

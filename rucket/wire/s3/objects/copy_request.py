@@ -1,4 +1,4 @@
-"""The source in requests of CopyObject and UploadPartCopy. Source: S3 API Reference."""
+"""Parses and checks the source of CopyObject and UploadPartCopy. Source: S3 API Reference."""
 
 from __future__ import annotations
 
@@ -35,16 +35,16 @@ _HEADER = "x-amz-copy-source"
 
 
 class CopySourceRequest:
-    """The source of a copy: its place, and the conditions of copying it.
+    """The source object of a copy and the preconditions on it.
 
     Args:
-        copies_tags: whether the copy gets those of the source, which its sender may read then.
+        copies_tags: whether the source's tags are copied, which requires permission to read them.
 
     Attributes:
-        headers: the copied version of the source, where its bucket has versions.
+        headers: the response header with the source's version ID, if its bucket is versioned.
 
     Raises:
-        InvalidArgument: the request names none.
+        InvalidArgument: the request has no valid copy source.
     """
 
     def __init__(
@@ -68,12 +68,12 @@ class CopySourceRequest:
         self._preconditions = parse_preconditions(request.headers, request.received_ms, COPY_SOURCE)
 
     def find(self, snapshot: Snapshot) -> tuple[ObjectMetadata, Content]:
-        """The source, and the place of its bytes.
+        """Looks up and authorizes the source, and returns its metadata and content.
 
         Raises:
-            NoSuchBucket, NoSuchKey, NoSuchVersion: it isn't there.
-            AccessDenied: the requester may not read it, or expected another owner.
-            InvalidRequest: it is a delete marker, named by its id.
+            NoSuchBucket, NoSuchKey, NoSuchVersion: the source does not exist.
+            AccessDenied: the requester may not read the source, or expected a different owner.
+            InvalidRequest: the version ID refers to a delete marker.
         """
         bucket = existing_bucket(snapshot, self.source.bucket)
         check_expected_owner(self._settings, snapshot, bucket, self._expected_owner)
@@ -94,13 +94,12 @@ class CopySourceRequest:
         return source, content
 
     def check(self, source: ObjectMetadata, size_bytes: int | None = None) -> None:
-        """Returns if the source may be copied; `size_bytes` of it, or all.
+        """Checks that `size_bytes` of the source, or all of it, can be copied.
 
         Raises:
-            PreconditionFailed: a condition on the source doesn't hold.
-            InvalidObjectState: it is archived.
-            InvalidRequest: that is more than S3 copies at once, or the request lacks the key of
-                a client that the source is encrypted under.
+            PreconditionFailed: a precondition on the source is false.
+            InvalidObjectState: the source is archived.
+            InvalidRequest: the size exceeds S3's copy limit, or the source's SSE-C key is missing.
         """
         check_customer_key(self._request, self._settings, source.encryption, COPY_SOURCE_PREFIX)
         validators = source.etag, modified_ms(source)

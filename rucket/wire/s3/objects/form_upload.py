@@ -1,7 +1,7 @@
-"""An upload by an HTML form: fields, and then the file, as multipart/form-data.
+"""Parses a browser form upload (multipart/form-data).
 
-The file comes last, so that it can be written while it comes in; later fields are ignored. Source:
-S3 API Reference, "POST Object"; RFC 7578.
+The file is the last field, so that it can be stored as it arrives. Fields after the file are
+ignored. Source: S3 API Reference, "POST Object", and RFC 7578.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from rucket.wire.s3.protocol.operation import Body
 
 FIELDS_SIZE_BYTES_MAX = 20 * 1024
-"""All but the file, boundaries and the headers of parts included."""
+"""The size limit for everything except the file, including boundaries and part headers."""
 
 _FILE = "file"
 _BOUNDARY_LENGTH_MAX = 70
@@ -39,15 +39,15 @@ _NAME = re.compile(r"[\x20-\x7e]{1,256}")
 
 
 class FormUpload:
-    """The form in a request's body.
+    """A streaming parser for the form in a request body.
 
     Attributes:
-        fields: by lower-case name; the first of each.
-        file_name: the file's name in the browser, without folders.
+        fields: the first value of each field, by lowercase name.
+        file_name: the file name that the browser sent, without directories.
 
     Raises:
-        PreconditionFailed: it is the body of no form.
-        MalformedPOSTRequest: its parts can't be told apart.
+        PreconditionFailed: the content type is not multipart/form-data.
+        MalformedPOSTRequest: the boundary is missing or too long.
     """
 
     def __init__(self, body: Body, content_type: str) -> None:
@@ -68,7 +68,7 @@ class FormUpload:
         self._headers: dict[str, bytes] = {}
         self._name = ""
         self._value = bytearray()
-        self._size_bytes = 0  # up to the file
+        self._size_bytes = 0  # bytes before the file
         self._boundary_size_bytes = len(boundary)
         self._is_file = False
         self._file_has_ended = False
@@ -87,15 +87,15 @@ class FormUpload:
         )
 
     async def read_fields(self) -> None:
-        """Reads up to where the file begins.
+        """Reads the fields that precede the file.
 
         Raises:
-            MalformedPOSTRequest, InvalidArgument: this is no form, or has no file.
+            MalformedPOSTRequest, InvalidArgument: the form is malformed or has no file.
             MaxPostPreDataLengthExceededError: the fields are longer than 20 KB.
         """
         received_bytes = 0
         while not self._is_file:
-            # Bytes before the first boundary are in no part, and yet there can be many of them.
+            # The preamble before the first boundary belongs to no part, but must also be limited.
             if received_bytes > FIELDS_SIZE_BYTES_MAX:
                 raise MaxPostPreDataLengthExceededError
             read_bytes = await self._read_on()
@@ -108,14 +108,14 @@ class FormUpload:
                 )
 
     async def read_file(self) -> bytes:
-        """The next piece of the file, empty at its end."""
+        """Returns the next piece of the file, or empty bytes at the end."""
         while not self._pieces and not self._file_has_ended:
             if not await self._read_on():
                 raise MalformedPOSTRequest
         if self._pieces:
             return self._pieces.popleft()
         while await self._body.read():
-            pass  # later fields
+            pass  # skip the fields after the file
         return b""
 
     async def _read_on(self) -> int:
@@ -174,12 +174,12 @@ class FormUpload:
 
 
 class FormFile:
-    """The file of a form, as a body: see `rucket.wire.s3.protocol.operation.Body`.
+    """Presents the file in a form as a `rucket.wire.s3.protocol.operation.Body`.
 
     Args:
-        form: whose fields have been read.
-        headers: made of the fields.
-        size_bytes_range: how small and how large it may be.
+        form: the form, whose fields must already have been read.
+        headers: the headers derived from the form's fields.
+        size_bytes_range: the minimum and maximum file size.
     """
 
     md5: Hasher | None = None
@@ -200,10 +200,10 @@ class FormFile:
                 self.md5 = self._hasher
 
     async def read(self) -> bytes:
-        """The next piece, empty at the end.
+        """Returns the next piece, or empty bytes at the end.
 
         Raises:
-            EntityTooLarge: there is more than the form's policy allows.
+            EntityTooLarge: the file is larger than the form's policy allows.
         """
         piece = await self._form.read_file()
         self._size_bytes += len(piece)
@@ -214,19 +214,19 @@ class FormFile:
         return piece
 
     def hashers(self) -> list[Hasher]:
-        """The hashers, which must see every byte."""
+        """Returns the hashers, which must be fed every byte."""
         return [] if self._hasher is None else [self._hasher]
 
     def hasher_of(self, algorithm: ChecksumAlgorithm) -> Hasher | None:
-        """The one that computes this checksum, if one does."""
+        """Returns the hasher for `algorithm`, or None if the body does not compute it."""
         declared = self.declared_checksum
         return self._hasher if declared is not None and declared.algorithm is algorithm else None
 
     def verify(self) -> None:
-        """Compares the checksum and the size with the declared ones.
+        """Checks the file's checksum and minimum size.
 
         Raises:
-            BadDigest, EntityTooSmall: they differ.
+            BadDigest, EntityTooSmall: a check failed.
         """
         if self._size_bytes < self._range[0]:
             raise EntityTooSmall(

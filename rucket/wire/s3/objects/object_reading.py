@@ -1,14 +1,14 @@
-"""GET and HEAD of an object: the wanted bytes, and the headers of the answer.
+"""Selects the bytes and builds the response headers for a GET or HEAD of an object.
 
 ::
 
     If-Match … ── failed ──> 412
-        └── not modified ──> 304, with ETag, Last-Modified and headers for caches
+        └── not modified ──> 304, with ETag, Last-Modified and cache headers
         └── partNumber ──> 206, the part           out of range ──> 416
         └── Range (If-Range holds) ──> 206         out of range ──> 416
-        └── otherwise ──> 200, all of it
+        └── otherwise ──> 200, the whole object
 
-Source: RFC 9110 §13, §14; S3 API Reference, GetObject and HeadObject.
+Source: RFC 9110 §13 and §14, and S3 API Reference, GetObject and HeadObject.
 """
 
 from __future__ import annotations
@@ -49,11 +49,10 @@ _STATUS_NOT_MODIFIED = 304
 
 
 class ObjectSelection:
-    """The selection of a GET or HEAD: conditions, range, part and headers, for any object that is
-    found.
+    """The preconditions, range, part number and header overrides of a GET or HEAD.
 
     Raises:
-        InvalidRequest, InvalidArgument: the request contradicts itself.
+        InvalidRequest, InvalidArgument: the request is inconsistent.
     """
 
     def __init__(self, request: S3Request, gateway: Gateway) -> None:
@@ -80,10 +79,10 @@ class ObjectSelection:
             self._overrides = response_overrides(query, is_anonymous=request.requester.is_anonymous)
 
     def __call__(self, metadata: ObjectMetadata) -> ByteSpan | None:
-        """The bytes that are wanted; None if the object wasn't modified.
+        """Returns the requested byte span, or None if the object is not modified.
 
         Raises:
-            PreconditionFailed, InvalidRange, InvalidPartNumber: RFC 9110's reasons.
+            PreconditionFailed, InvalidRange, InvalidPartNumber: as specified in RFC 9110.
         """
         if metadata.encryption is not None or not self._is_plain:
             check_customer_key(self._request, self._gateway.settings, metadata.encryption)
@@ -105,8 +104,10 @@ class ObjectSelection:
     def respond(
         self, metadata: ObjectMetadata, span: ByteSpan | None, bucket: BucketInfo | None
     ) -> S3Response:
-        """The answer but for its body; without a span, that the object wasn't modified. That tells
-        caches how long their copy stays valid (RFC 9110 §15.4.5).
+        """Builds the response without its body.
+
+        Without a span, the response is 304 Not Modified and includes the cache headers (RFC 9110
+        §15.4.5).
         """
         validators = [
             ("etag", f'"{metadata.etag}"'),
@@ -152,7 +153,7 @@ class ObjectSelection:
         return resolve_range(self._range, metadata.size_bytes)
 
     def _if_range_holds(self, metadata: ObjectMetadata) -> bool:
-        """Whether the object is the one that the client has a part of; RFC 9110 §13.1.5."""
+        """Whether the object still matches the client's If-Range validator (RFC 9110 §13.1.5)."""
         if_range = self._request.headers.get("if-range")
         if if_range is None:
             return True
@@ -163,8 +164,11 @@ class ObjectSelection:
         return date_ms is not None and date_ms // 1000 == modified_ms(metadata) // 1000
 
     def _content_headers(self, metadata: ObjectMetadata) -> Headers:
-        """Headers stay byte for byte as the object's writer sent them: tools compare, and copy to
-        other stores. Browsers, which sign no header, get them readable.
+        """Returns the object's content headers.
+
+        For signed API requests, the values are byte for byte as uploaded, because tools compare
+        them and copy them to other stores. Browsers, which send no Authorization header, get a
+        readable encoding.
         """
         sent = metadata.content_headers
         if self._overrides:
@@ -181,7 +185,7 @@ class ObjectSelection:
         ]
 
     def _covering_checksum(self, metadata: ObjectMetadata) -> Checksum | None:
-        """The checksum of exactly the bytes that are sent: clients compare it with these."""
+        """Returns the checksum that covers exactly the bytes sent, which clients will verify."""
         if self._part_number is None or not metadata.parts:
             byte_range = self._byte_range(metadata)
             is_whole = byte_range is None or byte_range.size_bytes == metadata.size_bytes
@@ -205,10 +209,10 @@ def _lock_headers(metadata: ObjectMetadata) -> Headers:
 
 
 def select_object(request: S3Request, gateway: Gateway, action: str) -> ObjectSelection:
-    """The selection of a request. A requester without permission learns only that.
+    """Parses the selection of a request. Authorization errors take precedence over parse errors.
 
     Raises:
-        S3Error: as `bucket_in`, then as `ObjectSelection`.
+        S3Error: see `bucket_in` and `ObjectSelection`.
     """
     try:
         return ObjectSelection(request, gateway)
@@ -218,7 +222,7 @@ def select_object(request: S3Request, gateway: Gateway, action: str) -> ObjectSe
 
 
 def checksum_headers(checksum: Checksum | None) -> Headers:
-    """A checksum as headers; none for none."""
+    """Returns the response headers for a checksum, which may be None."""
     if checksum is None:
         return []
     return [
@@ -228,12 +232,12 @@ def checksum_headers(checksum: Checksum | None) -> Headers:
 
 
 def version_headers(stored: StoredObject) -> Headers:
-    """The id of the version that was made, if it has one."""
+    """Returns the version ID header for a new object, if it has a version ID."""
     return [] if stored.version_id is None else [("x-amz-version-id", stored.version_id)]
 
 
 def written_headers(stored: StoredObject, request: S3Request, settings: ServiceSettings) -> Headers:
-    """The headers that answer a write."""
+    """Returns the response headers for a write."""
     return [
         ("etag", f'"{stored.etag}"'),
         *version_headers(stored),

@@ -1,6 +1,6 @@
-"""The description of an object in a request, read from headers and query for the service layer.
+"""Extracts object attributes from a request's headers and query for the service layer.
 
-Shared by the operations on objects. Headers that ask for missing features have been refused before
+All object operations share this module. Headers for unsupported features have already been rejected
 (`rucket.wire.s3.protocol.unsupported_headers`). Source: S3 API Reference, PutObject, CopyObject,
 CreateMultipartUpload.
 """
@@ -48,8 +48,8 @@ if TYPE_CHECKING:
     from rucket.wire.s3.protocol.operation import S3Request
 
 OBJECT_DOCUMENT_SIZE_BYTES_MAX = 128 * 1024
-"""Of tags and locks, which are read before the sender is authorised: policies can have conditions
-on them.
+"""The size limit for tagging and lock documents. They are read before authorization, because policy
+conditions can depend on them.
 """
 
 _COUNT_DIGITS_MAX = 9
@@ -59,11 +59,11 @@ LOCK_UNTIL = "x-amz-object-lock-retain-until-date"
 LEGAL_HOLD = "x-amz-object-lock-legal-hold"
 _TAG_FIELDS_MAX = 100
 REPLICATION_STATUS = "x-amz-replication-status"
-"""Of answers; and of requests that bring replicas from another server, as ``REPLICA``."""
+"""A response header. Requests that deliver a replica from another server set it to ``REPLICA``."""
 
 ORIGINAL = "x-rucket-original"
-"""Of a replica, the id of its original: a server that sends it again, not knowing whether it has
-arrived, doesn't make a second one.
+"""The ID of a replica's original version. It prevents a duplicate when a server resends a
+replica.
 """
 
 _VERSION_ID = re.compile("[0-9a-f]{32}")
@@ -78,30 +78,30 @@ _DESCRIBING_ACTIONS = {
     LEGAL_HOLD: "s3:PutObjectLegalHold",
     REPLICATION_STATUS: "s3:ReplicateObject",
 }
-"""By header of a request that makes an object: the further action that it takes."""
+"""The additional action that each header of an object creation request requires."""
 _REFUSALS = frozenset({Reason.POLICY_DENIES, Reason.USER_POLICY_DENIES, Reason.USER_HAS_NO_POLICY})
-"""The reasons against describing an object that the requester may make."""
+"""The decisions that forbid setting an attribute on an object that the requester may create."""
 _UNCONDITIONAL = WriteCondition()
 
 
 def bucket_in(snapshot: Snapshot, request: S3Request, action: str) -> BucketInfo:
-    """The bucket of the request, in which its sender may do `action`.
+    """Returns the request's bucket after authorizing `action` on it.
 
     Raises:
-        NoSuchBucket: there is none.
-        AccessDenied: they may not.
+        NoSuchBucket: the bucket does not exist.
+        AccessDenied: the action is not allowed.
     """
     assert request.bucket is not None, "routing sends no request without a bucket here"
     return authorized_bucket(snapshot, access_of(request, action), request.bucket)
 
 
 def bucket_of(gateway: Gateway, request: S3Request, action: str) -> BucketInfo:
-    """The same, from a snapshot of its own."""
+    """Like `bucket_in`, but opens its own snapshot."""
     return gateway.index.read(lambda snapshot: bucket_in(snapshot, request, action))
 
 
 def read_rows_of(request: S3Request, snapshot: Snapshot) -> None:
-    """Reads the rows that a request is about, for `rucket.service.index_prefetch.fetch`."""
+    """Reads the rows that a request will need, for `rucket.service.index_prefetch.fetch`."""
     bucket = find_bucket(snapshot, request.bucket or "")
     if bucket is None or request.key is None:
         return
@@ -112,24 +112,24 @@ def read_rows_of(request: S3Request, snapshot: Snapshot) -> None:
 
 
 def with_headers(request: S3Request, headers: Mapping[str, str]) -> S3Request:
-    """The same request with these headers as well."""
+    """Returns a copy of the request with additional headers."""
     return msgspec.structs.replace(request, headers={**request.headers, **headers})
 
 
 def key_of(request: S3Request) -> str:
-    """The key of a request that has one."""
+    """Returns the key of an object-level request."""
     assert request.key is not None, "routing sends no request without a key here"
     return request.key
 
 
 def describe_object(request: S3Request, gateway: Gateway, bucket: BucketInfo) -> ObjectDescription:
-    """All that a request says about an object to be, in a bucket where its sender may make one.
+    """Extracts the attributes of a new object. The requester must already be allowed to create it.
 
     Raises:
-        AccessDenied: they may not say this of it.
-        MetadataTooLarge: there is more than 2 KiB of metadata.
-        InvalidStorageClass: there is no such class here.
-        InvalidTag, InvalidArgument, InvalidRequest: tags, ACL or lock aren't any.
+        AccessDenied: the requester may not set a requested attribute.
+        MetadataTooLarge: the user metadata exceeds 2 KiB.
+        InvalidStorageClass: the storage class is not available.
+        InvalidTag, InvalidArgument, InvalidRequest: the tags, ACL or lock are invalid.
     """
     headers = request.headers
     if headers.keys() <= ORDINARY_HEADERS:
@@ -149,7 +149,7 @@ def describe_object(request: S3Request, gateway: Gateway, bucket: BucketInfo) ->
 
 
 def _original(headers: Mapping[str, str]) -> str:
-    """The id of the version that another Rucket replicates here."""
+    """Returns the ID of the source version that another Rucket server is replicating."""
     found = headers.get(ORIGINAL, "")
     if found and _VERSION_ID.fullmatch(found) is None:
         raise InvalidArgument(ArgumentName=ORIGINAL, ArgumentValue=found)
@@ -157,10 +157,11 @@ def _original(headers: Mapping[str, str]) -> str:
 
 
 def _authorize_description(request: S3Request, bucket: BucketInfo) -> None:
-    """Permission to make an object includes its tags and ACL, unless the policy denies these, or
-    the requester is a user below an account, who may do only what their own policies allow. A lock,
-    which binds the bucket's owner, has to be allowed, and so has a replica, which the owner's rules
-    pass over.
+    """Authorizes the tags, ACL, lock and replica status of a new object.
+
+    Permission to create an object covers its tags and ACL, unless the bucket policy denies them or
+    the requester is an IAM user whose policies do not allow them. A lock needs explicit permission
+    because it binds the bucket's owner. A replica needs it because it bypasses the owner's rules.
     """
     requester = request.requester
     is_owner = requester.canonical_id == bucket.owner_id and requester.identity is None
@@ -178,10 +179,10 @@ def _authorize_describing(request: S3Request, bucket: BucketInfo, action: str) -
 
 
 def authorize_copied_tags(request: S3Request, bucket: BucketInfo, tags: Mapping[str, str]) -> None:
-    """Returns if a copy may have the tags of its source: they let others in as any tags do.
+    """Authorizes copying the source's tags, which can grant access like any other tags.
 
     Raises:
-        AccessDenied: a policy keeps the sender from giving them.
+        AccessDenied: a policy forbids the requester to set these tags.
     """
     has_policies = POLICY in bucket.configurations or request.requester.identity is not None
     if tags and has_policies:
@@ -190,16 +191,18 @@ def authorize_copied_tags(request: S3Request, bucket: BucketInfo, tags: Mapping[
 
 
 def brings_replica(headers: Mapping[str, str]) -> bool:
-    """Whether another server replicates something here: it isn't replicated again."""
+    """Whether the request delivers a replica from another server, which is not replicated
+    further.
+    """
     return headers.get(REPLICATION_STATUS, "").upper() == "REPLICA"
 
 
 def is_replicated(request: S3Request, bucket: BucketInfo, action: str) -> bool:
-    """Whether the change of a request is to be replicated: that of a replica isn't, and has to be
-    allowed as `action`.
+    """Whether the request's change should be replicated. A change that is itself a replica is not,
+    and it requires permission for `action`.
 
     Raises:
-        AccessDenied: it isn't.
+        AccessDenied: the requester may not send replicas.
     """
     if not brings_replica(request.headers):
         return True
@@ -208,11 +211,11 @@ def is_replicated(request: S3Request, bucket: BucketInfo, action: str) -> bool:
 
 
 def requested_tags(headers: Mapping[str, str]) -> dict[str, str]:
-    """The tags in ``x-amz-tagging``, which has the form of a query.
+    """Parses the tags in ``x-amz-tagging``, which is encoded like a query string.
 
     Raises:
-        InvalidArgument: it hasn't.
-        InvalidTag: a tag isn't one.
+        InvalidArgument: the header is malformed.
+        InvalidTag: a tag is invalid.
     """
     text = headers.get("x-amz-tagging")
     if not text:
@@ -269,10 +272,10 @@ def _requested_legal_hold(headers: Mapping[str, str]) -> bool | None:
 
 
 def requested_storage_class(headers: Mapping[str, str], gateway: Gateway) -> str | None:
-    """The storage class that a request asks for, if it does.
+    """Returns the requested storage class, or None if the request has none.
 
     Raises:
-        InvalidStorageClass: there is no such class here.
+        InvalidStorageClass: the storage class is not available.
     """
     name = headers.get("x-amz-storage-class")
     if not name:
@@ -286,7 +289,7 @@ def requested_storage_class(headers: Mapping[str, str], gateway: Gateway) -> str
 
 
 def write_condition(headers: Mapping[str, str]) -> WriteCondition:
-    """If-Match and If-None-Match of a write."""
+    """Parses the If-Match and If-None-Match headers of a write."""
     if "if-match" not in headers and "if-none-match" not in headers:
         return _UNCONDITIONAL
     return WriteCondition(
@@ -295,7 +298,9 @@ def write_condition(headers: Mapping[str, str]) -> WriteCondition:
 
 
 def _entity_tags(header: str | None) -> tuple[str, ...]:
-    """Sorted, so that the command's bytes follow from the request; a list of none matches none."""
+    """Returns the ETags sorted, so that the command is deterministic. An empty list never
+    matches.
+    """
     if header is None:
         return ()
     tags = parse_entity_tags(header)
@@ -305,10 +310,10 @@ def _entity_tags(header: str | None) -> tuple[str, ...]:
 
 
 def requested_version(request: S3Request) -> VersionName | None:
-    """The version that a request names; None for the current one.
+    """Returns the requested version, or None for the current version.
 
     Raises:
-        InvalidArgument: no version is ever called so.
+        InvalidArgument: the version ID is malformed.
     """
     if "versionId" not in request.query:
         return None
@@ -316,22 +321,20 @@ def requested_version(request: S3Request) -> VersionName | None:
 
 
 def reading_access(request: S3Request, action: str) -> Access:
-    """The access for reading an object, or a version of it: policies have other names for the
-    latter.
-    """
+    """Returns the access for reading an object. A specific version uses different action names."""
     if "versionId" in request.query:
         action = action.replace("Object", "ObjectVersion", 1)
-    # A requester who may list the object may know that it isn't there.
+    # A requester who may list the object may also learn that it does not exist.
     return access_of(request, action, prefix=request.key)
 
 
 def accessible_version(
     request: S3Request, gateway: Gateway, access: Access
 ) -> tuple[ObjectMetadata, BucketInfo]:
-    """The version that a request is about, and its bucket.
+    """Returns the metadata of the requested version, and its bucket.
 
     Raises:
-        NoSuchBucket, NoSuchKey, NoSuchVersion, MethodNotAllowed, AccessDenied: as
+        NoSuchBucket, NoSuchKey, NoSuchVersion, MethodNotAllowed, AccessDenied: see
             `accessible_metadata`.
     """
     version = requested_version(request)
@@ -341,8 +344,8 @@ def accessible_version(
 
 
 def bypasses_governance(request: S3Request, bucket: BucketInfo, key: str | None = None) -> bool:
-    """Whether the sender means to get past locks in governance mode, and may; `key` is that of
-    another object than the request's own.
+    """Whether the requester asks to bypass governance retention and is allowed to. `key` overrides
+    the request's key.
     """
     if request.headers.get("x-amz-bypass-governance-retention", "").lower() != "true":
         return False
@@ -351,11 +354,11 @@ def bypasses_governance(request: S3Request, bucket: BucketInfo, key: str | None 
 
 
 def upload_bucket(snapshot: Snapshot, request: S3Request, action: str) -> BucketInfo:
-    """The bucket of an upload that the request is about. The user who started the upload needs no
-    further permission for it, unless the bucket refuses them.
+    """Returns the bucket of the request's upload. The upload's initiator needs no further
+    permission, unless access is explicitly denied.
 
     Raises:
-        NoSuchBucket, AccessDenied: as `bucket_in`.
+        NoSuchBucket, AccessDenied: see `bucket_in`.
     """
     try:
         return bucket_in(snapshot, request, action)
@@ -373,12 +376,13 @@ def upload_bucket(snapshot: Snapshot, request: S3Request, action: str) -> Bucket
 
 
 def bucket_of_parts(snapshot: Snapshot, request: S3Request) -> BucketInfo:
-    """The bucket of an upload that the sender may go on with. How the object is encrypted was said
-    when the upload began, and S3 takes it from no later request: so a policy that wants it said is
-    told of the upload's.
+    """Returns the bucket of an upload after authorizing the requester to continue the upload.
+
+    S3 accepts encryption headers only when an upload is created. A policy that requires these
+    headers is therefore evaluated against the upload's stored encryption settings.
 
     Raises:
-        NoSuchBucket, AccessDenied: as `bucket_in`.
+        NoSuchBucket, AccessDenied: see `bucket_in`.
     """
     try:
         return bucket_in(snapshot, request, "s3:PutObject")
@@ -392,7 +396,7 @@ def bucket_of_parts(snapshot: Snapshot, request: S3Request) -> BucketInfo:
 
 
 def _encryption_of_upload(snapshot: Snapshot, name: UploadName) -> bytes | None:
-    """The record of an upload, or of one that was completed: that request may be repeated."""
+    """Returns an upload's encryption record. Includes completed uploads, to support retries."""
     upload = find_upload(snapshot, name.bucket.bucket_id, name.key, name.upload_id)
     if upload is not None:
         return upload.template.encryption
@@ -401,20 +405,20 @@ def _encryption_of_upload(snapshot: Snapshot, name: UploadName) -> bytes | None:
 
 
 def requested_upload(request: S3Request, bucket: BucketInfo) -> UploadName:
-    """The upload that a request is about.
+    """Identifies the upload that a request refers to.
 
     Raises:
-        NoSuchUpload: its id isn't one of ours.
+        NoSuchUpload: the upload ID is malformed.
     """
     upload_id = parse_upload_id(request.query.single("uploadId") or "")
     return UploadName(bucket, key_of(request), upload_id)
 
 
 def requested_part_number(request: S3Request) -> int:
-    """The part that a request is about.
+    """Returns the request's part number.
 
     Raises:
-        InvalidArgument: it isn't a number from 1 to 10,000.
+        InvalidArgument: the value is not a number from 1 to 10,000.
     """
     text = request.query.single("partNumber") or ""
     number = parse_number(text, len("10000"))
@@ -428,10 +432,10 @@ def requested_part_number(request: S3Request) -> int:
 
 
 def requested_count(request: S3Request, name: str, default: int) -> int:
-    """A parameter that is a number, as ``max-parts``.
+    """Returns a numeric query parameter, such as ``max-parts``.
 
     Raises:
-        InvalidArgument: it isn't one.
+        InvalidArgument: the value is not a number.
     """
     text = request.query.single(name)
     if not text:

@@ -1,5 +1,5 @@
-"""The headers on pending actions: expiration, replication and restore of a version, and the end of
-an upload.
+"""The response headers for an object's expiration, replication and restore status, and for an
+upload's abort date.
 
 Source: S3 API Reference, GetObject, HeadObject, CreateMultipartUpload and ListParts.
 """
@@ -38,7 +38,7 @@ def pending_action_headers(
     bucket: BucketInfo,
     metadata: ObjectMetadata,
 ) -> Headers:
-    """The headers of the version that a request has found. Most have none."""
+    """Returns the status headers for a version. Most versions have none."""
     key = request.key or ""
     headers: Headers = []
     if LIFECYCLE in bucket.configurations and (
@@ -59,7 +59,7 @@ def pending_action_headers(
 def _replication_status(
     snapshot: Snapshot, gateway: Gateway, bucket: BucketInfo, key: str, metadata: ObjectMetadata
 ) -> str | None:
-    """The worst status at other buckets and other regions."""
+    """Returns the worst replication status across all target buckets and regions."""
     settings, found = gateway.settings, set()
     if REPLICATION in bucket.configurations or metadata.replication_status.state == REPLICA:
         found.add(replication_status(snapshot, bucket, key, metadata, settings.region))
@@ -69,13 +69,13 @@ def _replication_status(
 
 
 def _is_newest(snapshot: Snapshot, bucket: BucketInfo, key: str, metadata: ObjectMetadata) -> bool:
-    """Whether a version is the object of today."""
+    """Whether a version is the current version of its key."""
     current = find_object(snapshot, bucket.bucket_id, key)
     return current is not None and name_of(current) == name_of(metadata)
 
 
 def expiration_headers(bucket: BucketInfo, key: str, metadata: ObjectMetadata | None) -> Headers:
-    """When a current version will expire, if it will; None for one that no rule can be about."""
+    """Returns the expiration header for a current version that a lifecycle rule will expire."""
     found = None if metadata is None else expiration_of(bucket, key, metadata)
     if found is None or found[0] > LATEST_MS:
         return []
@@ -84,7 +84,7 @@ def expiration_headers(bucket: BucketInfo, key: str, metadata: ObjectMetadata | 
 
 
 def abort_headers(bucket: BucketInfo, key: str, initiated_ms: int) -> Headers:
-    """The date on which an incomplete upload will be ended, if it will."""
+    """Returns the headers with the date on which a lifecycle rule will abort an upload, if any."""
     found = None
     if LIFECYCLE in bucket.configurations:
         found = abort_of(bucket, key, initiated_ms)
@@ -97,7 +97,7 @@ def abort_headers(bucket: BucketInfo, key: str, initiated_ms: int) -> Headers:
 
 
 def _restore_headers(gateway: Gateway, metadata: ObjectMetadata) -> Headers:
-    """Whether an archived object is being restored, or until when it is."""
+    """Returns the header that shows an archived object's restore progress or expiry."""
     now_ms = gateway.clock.wall_ms()
     found = restoration_at(metadata, now_ms)
     if found is None:

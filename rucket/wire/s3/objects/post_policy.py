@@ -1,8 +1,8 @@
-"""The policy of a form upload: the limits of a browser's upload, signed by the form's author.
+"""Verifies the signed policy that restricts a browser form upload.
 
-The signature covers the policy, as base64, and nothing else; so each field has to fit a condition.
-Names of fields have no case. Source: S3 API Reference, "Creating a POST policy", "Authenticating
-requests: browser-based uploads using POST".
+The signature covers only the base64-encoded policy, so every form field must match a policy
+condition. Field names are case-insensitive. Source: S3 API Reference, "Creating a POST policy" and
+"Authenticating requests: browser-based uploads using POST".
 """
 
 from __future__ import annotations
@@ -40,21 +40,21 @@ _SIGNATURE_FIELDS = frozenset(
 _UNCHECKED = frozenset(
     {"awsaccesskeyid", "file", _POLICY, "signature", "submit", "x-amz-signature"}
 )
-# A checksum allows nothing: it only refuses.
+# A checksum field needs no condition, because it can only cause an upload to be rejected.
 _UNCHECKED_PREFIXES = ("x-ignore-", "x-amz-checksum-")
 _NUMBERS = 2
 _ESCAPED = re.compile(r"\\(.)", re.DOTALL)
 _BEYOND_JSON = {"$": "$", "v": r"\u000b"}
-"""Escapes that S3 has in policies besides JSON's."""
+"""The escape sequences that S3 accepts in POST policies in addition to JSON's."""
 
 
 def authenticate_form(gateway: Gateway, fields: Mapping[str, str]) -> Requester:
-    """The requester who signed the policy of a form; a form without one is anonymous.
+    """Returns the requester who signed a form's policy. A form without a policy is anonymous.
 
     Raises:
-        AccessDenied: it isn't signed.
-        InvalidArgument: something of the signature is missing.
-        InvalidAccessKeyId, SignatureDoesNotMatch: it is wrong.
+        AccessDenied: the policy is not signed.
+        InvalidArgument: a signature field is missing.
+        InvalidAccessKeyId, SignatureDoesNotMatch: the signature is wrong.
     """
     policy = fields.get(_POLICY)
     is_version_4 = "x-amz-credential" in fields
@@ -91,15 +91,15 @@ def authenticate_form(gateway: Gateway, fields: Mapping[str, str]) -> Requester:
 def check_form_policy(
     fields: Mapping[str, str], bucket: str, now_ms: int, size_bytes_max: int
 ) -> tuple[int, int]:
-    """How small and how large the file may be, if all fields are as the policy wants them.
+    """Checks the form's fields against its policy, and returns the minimum and maximum file size.
 
     Args:
-        fields: by lower-case name; the key as it will be.
-        size_bytes_max: the limit where the policy has none.
+        fields: the fields by lowercase name, with the final object key.
+        size_bytes_max: the size limit to use if the policy has none.
 
     Raises:
-        InvalidPolicyDocument: it is no policy.
-        AccessDenied: it has expired, or a field isn't as it wants it.
+        InvalidPolicyDocument: the policy is malformed.
+        AccessDenied: the policy has expired, or a field violates it.
     """
     text = fields.get(_POLICY)
     if text is None:
@@ -144,14 +144,14 @@ def _as_json(escape: re.Match[str]) -> str:
 
 
 def _check(fields: Mapping[str, str], operator: str, name: Any, value: Any) -> str:
-    """The name of the field that fits a condition."""
+    """Checks a policy condition and returns the name of the field that it covers."""
     if not isinstance(name, str) or not name.startswith("$") or not isinstance(value, str):
         raise InvalidPolicyDocument("Invalid Policy: Invalid Simple-Condition.")
     field = name[1:].lower()
     found = fields.get(field, "")
     if operator not in ("eq", "starts-with"):
         raise InvalidPolicyDocument(f"Invalid Policy: Unknown condition '{operator}'.")
-    # Several types count as a list, each of which has to begin so.
+    # Content-Type may be a list, in which every item must have the prefix.
     listed = re.split(r",\s*", found) if field == "content-type" else [found]
     begins = all(item.startswith(value) for item in listed)
     if not (found == value if operator == "eq" else begins):

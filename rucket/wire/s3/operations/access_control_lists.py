@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 
 async def get_bucket_acl(request: S3Request, gateway: Gateway) -> S3Response:
-    """The grants on a bucket."""
+    """Returns the ACL of a bucket."""
     bucket = bucket_of(gateway, request, "s3:GetBucketAcl")
     acl = stored_acl(bucket.configurations.get(ACL), bucket.owner_id)
     return xml_response(write_acl(gateway, bucket.owner_id, acl))
@@ -51,7 +51,7 @@ async def put_bucket_acl(request: S3Request, gateway: Gateway) -> S3Response:
 
 
 async def get_object_acl(request: S3Request, gateway: Gateway) -> S3Response:
-    """The grants on a version of an object."""
+    """Returns the ACL of an object version."""
     access = reading_access(request, "s3:GetObjectAcl")
     metadata, _ = accessible_version(request, gateway, access)
     acl = stored_acl(metadata.acl, metadata.owner_id)
@@ -71,7 +71,9 @@ async def put_object_acl(request: S3Request, gateway: Gateway) -> S3Response:
 
 
 async def _requested(request: S3Request, gateway: Gateway, owner_id: str) -> RequestedAcl:
-    """The ACL in the headers or in the body, of which there has to be one."""
+    """Parses the ACL from either the headers or the body. A request must use exactly one of
+    them.
+    """
     requested = acl_of_headers(request.headers, gateway)
     document = await read_small(request.body, ACL_SIZE_BYTES_MAX)
     if requested and document:

@@ -1,7 +1,7 @@
-"""The operations on configurations of buckets: get, put and delete, for each kind alike.
+"""Generic GET, PUT and DELETE operations for bucket configurations.
 
-The particulars of a kind are in its check (`rucket.wire.s3.validation.configuration_checks`).
-Source: S3 API Reference, the page of each operation.
+`rucket.wire.s3.validation.configuration_checks` contains the rules for each kind. Source: S3 API
+Reference, the page of each operation.
 """
 
 from __future__ import annotations
@@ -39,24 +39,26 @@ if TYPE_CHECKING:
 T = TypeVar("T", bound=Configuration)
 
 Check = Callable[[T, "BucketInfo", "Gateway"], Configuration]
-"""Returns the stored form of a client's configuration; raises S3Error if a bucket can't have it."""
+"""Validates a client's configuration and returns its stored form. Raises S3Error if it is
+invalid.
+"""
 
 _NO_CONTENT = 204
 
 
 @dataclass(frozen=True, slots=True)
 class BucketDocument(Generic[T]):
-    """A kind of configuration, with the operations of GET and PUT.
+    """A kind of bucket configuration, with its GET and PUT operations.
 
     Attributes:
-        operation: their name in S3, without Get and Put.
-        action: that the requester needs permission for, likewise.
-        name: in `BucketInfo.configurations`.
-        kind: as requests have it.
-        root: the outermost element of the document.
-        absence: S3's error where there is none; None for an empty document.
-        stored_kind: where that is another one.
-        put_status: of the answer to PUT.
+        operation: the S3 operation name without the Get or Put prefix.
+        action: the required policy action without the Get or Put prefix.
+        name: the key in `BucketInfo.configurations`.
+        kind: the type of the configuration in requests.
+        root: the root element of the document.
+        absence: the error for a missing configuration, or None to return an empty document.
+        stored_kind: the stored type, if it differs from `kind`.
+        put_status: the status of a successful PUT.
     """
 
     operation: str
@@ -70,7 +72,7 @@ class BucketDocument(Generic[T]):
     put_status: int = 200
 
     async def get(self, request: S3Request, gateway: Gateway) -> S3Response:
-        """Answers with the configuration of a bucket."""
+        """Returns the bucket's configuration."""
         bucket = bucket_of(gateway, request, f"s3:Get{self.action}")
         kind = self.stored_kind or self.kind
         found = find_configuration(bucket, self.name, kind)
@@ -81,8 +83,8 @@ class BucketDocument(Generic[T]):
         return xml_response(write_configuration(found, self.root))
 
     async def put(self, request: S3Request, gateway: Gateway) -> S3Response:
-        """Configures a bucket. An empty document may remove the configuration: for some kinds S3
-        has no DELETE.
+        """Sets the bucket's configuration. For some kinds an empty document removes it, because S3
+        has no DELETE for them.
         """
         bucket = bucket_of(gateway, request, f"s3:Put{self.action}")
         body = await read_small(request.body, CONFIGURATION_SIZE_BYTES_MAX)
@@ -95,13 +97,13 @@ class BucketDocument(Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class FixedDocument:
-    """A configuration that all buckets have, with the operations of GET and PUT; see
+    """A configuration that is the same for all buckets, with its GET and PUT operations. See
     `BucketDocument`.
 
     Attributes:
-        is_the_case: whether a client's document changes nothing; all others are refused. Raises
-            MalformedXML if it is malformed.
-        content: of the outermost element.
+        is_the_case: whether a client's document matches the fixed configuration. Any other document
+            is rejected. Raises MalformedXML for a malformed document.
+        content: the content of the root element.
     """
 
     operation: str
@@ -111,12 +113,12 @@ class FixedDocument:
     content: str = ""
 
     async def get(self, request: S3Request, gateway: Gateway) -> S3Response:
-        """Answers with the configuration."""
+        """Returns the fixed configuration."""
         bucket_of(gateway, request, f"s3:Get{self.action}")
         return xml_response(document(self.root, self.content))
 
     async def put(self, request: S3Request, gateway: Gateway) -> S3Response:
-        """Accepts what is the case."""
+        """Accepts only a document that matches the fixed configuration."""
         bucket_of(gateway, request, f"s3:Put{self.action}")
         body = await read_small(request.body, CONFIGURATION_SIZE_BYTES_MAX)
         if not self.is_the_case(parse_document(body, self.root, CONFIGURATION_SIZE_BYTES_MAX)):
@@ -127,7 +129,9 @@ class FixedDocument:
 
 
 def delete_configuration(action: str, name: str) -> Operation:
-    """An operation that takes a configuration away; deleting a missing one succeeds."""
+    """Builds an operation that deletes a configuration. Deleting a missing configuration
+    succeeds.
+    """
 
     async def operation(request: S3Request, gateway: Gateway) -> S3Response:
         bucket = bucket_of(gateway, request, action)
@@ -139,7 +143,7 @@ def delete_configuration(action: str, name: str) -> Operation:
 
 
 def absent_configuration(action: str, absence: type[S3Error]) -> Operation:
-    """An operation that answers that there is none, of a kind that no bucket has."""
+    """Builds an operation that always reports a missing configuration, for unsupported kinds."""
 
     async def operation(request: S3Request, gateway: Gateway) -> S3Response:
         raise absence(BucketName=bucket_of(gateway, request, action).name)

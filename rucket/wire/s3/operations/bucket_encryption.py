@@ -26,10 +26,10 @@ if TYPE_CHECKING:
 
 
 async def get_bucket_encryption(request: S3Request, gateway: Gateway) -> S3Response:
-    """How objects are encrypted that are written to the bucket.
+    """Returns the bucket's default encryption.
 
-    A bucket that says nothing of it has S3's default, SSE-S3, where this server encrypts every
-    object; elsewhere it has none, as buckets of S3 had none before 2023.
+    A bucket without a configuration reports SSE-S3 if this server encrypts every object. Otherwise
+    it reports no configuration, as S3 did before 2023.
     """
     bucket = bucket_of(gateway, request, "s3:GetEncryptionConfiguration")
     document = bucket.configurations.get(BUCKET_CONFIGURATION)
@@ -41,7 +41,7 @@ async def get_bucket_encryption(request: S3Request, gateway: Gateway) -> S3Respo
 
 
 async def put_bucket_encryption(request: S3Request, gateway: Gateway) -> S3Response:
-    """Has every object encrypted that is written to the bucket from now on."""
+    """Sets the default encryption for new objects in the bucket."""
     bucket = bucket_of(gateway, request, "s3:PutEncryptionConfiguration")
     configuration = read_server_side_encryption_configuration(
         await read_small(request.body, BUCKET_ENCRYPTION_SIZE_BYTES_MAX)

@@ -36,7 +36,7 @@ _USUAL_MINIMUM_SIZE = "all_storage_classes_128K"
 
 
 async def get_bucket_lifecycle(request: S3Request, gateway: Gateway) -> S3Response:
-    """The rules of a bucket."""
+    """Returns the lifecycle rules of a bucket."""
     bucket = bucket_of(gateway, request, "s3:GetLifecycleConfiguration")
     found = find_configuration(bucket, LIFECYCLE, StoredLifecycle)
     if found is None:
@@ -46,8 +46,10 @@ async def get_bucket_lifecycle(request: S3Request, gateway: Gateway) -> S3Respon
 
 
 async def put_bucket_lifecycle(request: S3Request, gateway: Gateway) -> S3Response:
-    """Replaces the rules of a bucket. Unless they say otherwise, small objects keep their class.
-    Terraform and Pulumi wait until they read back their setting of that.
+    """Replaces the lifecycle rules of a bucket. By default, small objects are not transitioned.
+
+    The minimum size setting is stored because Terraform and Pulumi wait until they can read it
+    back.
     """
     bucket = bucket_of(gateway, request, "s3:PutLifecycleConfiguration")
     document = await read_small(request.body, CONFIGURATION_SIZE_BYTES_MAX)

@@ -31,7 +31,7 @@ _NO_CONTENT = 204
 
 
 async def get_bucket_policy(request: S3Request, gateway: Gateway) -> S3Response:
-    """The policy, to the byte."""
+    """Returns the policy exactly as it was uploaded."""
     document = bucket_of(gateway, request, "s3:GetBucketPolicy").configurations.get(POLICY)
     if document is None:
         raise NoSuchBucketPolicy(BucketName=request.bucket or "")
@@ -39,7 +39,7 @@ async def get_bucket_policy(request: S3Request, gateway: Gateway) -> S3Response:
 
 
 async def put_bucket_policy(request: S3Request, gateway: Gateway) -> S3Response:
-    """Replaces the policy, from the next request on."""
+    """Replaces the policy. The new policy applies from the next request."""
     bucket = bucket_of(gateway, request, "s3:PutBucketPolicy")
     document = await read_small(request.body, POLICY_SIZE_BYTES_MAX + 1)
     policy = check_policy(document, bucket.name)
@@ -51,7 +51,7 @@ async def put_bucket_policy(request: S3Request, gateway: Gateway) -> S3Response:
 
 
 async def get_bucket_policy_status(request: S3Request, gateway: Gateway) -> S3Response:
-    """Whether the bucket is public by its policy."""
+    """Reports whether the bucket's policy makes it public."""
     found = bucket_of(gateway, request, "s3:GetBucketPolicyStatus").configurations.get(POLICY)
     if found is None:
         raise NoSuchBucketPolicy(BucketName=request.bucket or "")

@@ -28,7 +28,7 @@ _ROOT = "ReplicationConfiguration"
 
 
 async def get_bucket_replication(request: S3Request, gateway: Gateway) -> S3Response:
-    """The rules of a bucket."""
+    """Returns the replication rules of a bucket."""
     bucket = bucket_of(gateway, request, "s3:GetReplicationConfiguration")
     found = find_configuration(bucket, REPLICATION, StoredReplication)
     if found is None:
@@ -37,12 +37,12 @@ async def get_bucket_replication(request: S3Request, gateway: Gateway) -> S3Resp
 
 
 async def put_bucket_replication(request: S3Request, gateway: Gateway) -> S3Response:
-    """Replaces the rules of a bucket."""
+    """Replaces the replication rules of a bucket."""
     bucket = bucket_of(gateway, request, "s3:PutReplicationConfiguration")
     document = await read_small(request.body, CONFIGURATION_SIZE_BYTES_MAX)
     wanted = read_configuration(document, _ROOT, ReplicationConfiguration)
     if request.requester.identity is not None:
-        # Replication reads and writes in the account's name, whichever user has set it up.
+        # Replication acts with the account's permissions, regardless of which user configured it.
         known = KnownBesides(
             access_of(request, "s3:PutReplicationConfiguration").known,
             "iam:passedtoservice",

@@ -36,7 +36,7 @@ class _VersioningConfiguration(Configuration, frozen=True):
 
 
 async def get_bucket_versioning(request: S3Request, gateway: Gateway) -> S3Response:
-    """Empty for a bucket that never had versions."""
+    """Returns the versioning state, which is empty if versioning was never enabled."""
     bucket = bucket_of(gateway, request, "s3:GetBucketVersioning")
     configuration = msgspec.convert(
         {"Status": bucket.versioning} if bucket.versioning else {}, _VersioningConfiguration

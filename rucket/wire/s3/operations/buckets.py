@@ -33,7 +33,7 @@ BUCKETS_MAX = 10_000
 
 
 async def create_bucket(request: S3Request, gateway: Gateway) -> S3Response:
-    """Makes a bucket that belongs to the requester."""
+    """Creates a bucket that is owned by the requester."""
     assert request.bucket is not None
     if request.requester.is_anonymous:
         raise AccessDenied
@@ -58,7 +58,7 @@ async def create_bucket(request: S3Request, gateway: Gateway) -> S3Response:
 
 
 def _ownership(request: S3Request) -> str:
-    """The object ownership of the bucket; empty where the request has none."""
+    """Returns the requested object ownership, or an empty string if the request has none."""
     ownership = request.headers.get(_OWNERSHIP, "")
     if ownership not in ("", OWNER_ENFORCED, OWNER_PREFERRED, OBJECT_WRITER):
         raise InvalidArgument(ArgumentName=_OWNERSHIP, ArgumentValue=ownership)
@@ -73,23 +73,23 @@ async def delete_bucket(request: S3Request, gateway: Gateway) -> S3Response:
 
 
 async def head_bucket(request: S3Request, gateway: Gateway) -> S3Response:
-    """Answers that the bucket exists. Its region is in every answer about a bucket."""
+    """Confirms that the bucket exists. The region header is added to every bucket response."""
     bucket = bucket_of(gateway, request, "s3:ListBucket")
     return xml_response(b"", [arn_header(bucket.name)])
 
 
 async def get_bucket_location(request: S3Request, gateway: Gateway) -> S3Response:
-    """The region in which the bucket was made."""
+    """Returns the region in which the bucket was created."""
     bucket = bucket_of(gateway, request, "s3:GetBucketLocation")
     location = buckets.location_constraint_of(gateway, bucket)
     return xml_response(write_location_constraint(location))
 
 
 async def list_buckets(request: S3Request, gateway: Gateway) -> S3Response:
-    """The requester's buckets, by name.
+    """Lists the requester's buckets in name order.
 
     Raises:
-        InvalidArgument: no region can have the requested name.
+        InvalidArgument: the region filter is not a valid region name.
     """
     region = request.query.single("bucket-region") or ""
     if region and not REGION_NAME.fullmatch(region):

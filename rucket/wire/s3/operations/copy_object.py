@@ -50,7 +50,7 @@ _REPLACE = "REPLACE"
 
 
 async def copy_object(request: S3Request, gateway: Gateway) -> S3Response:
-    """Makes an object of another one's bytes, with its description or a new one."""
+    """Copies an object, either keeping or replacing its metadata."""
     bucket = bucket_of(gateway, request, "s3:PutObject")
     await check_contents(request, "CopyObject")
     copies_tags = _directive(request.headers, _TAGGING_DIRECTIVE) == _COPY
@@ -67,7 +67,7 @@ async def copy_object(request: S3Request, gateway: Gateway) -> S3Response:
     )
     versions = version_headers(stored)
     if bucket.versioning and not versions:
-        versions = [("x-amz-version-id", NULL_VERSION_ID)]  # which PutObject doesn't say
+        versions = [("x-amz-version-id", NULL_VERSION_ID)]  # unlike PutObject, a copy reports it
     headers = [
         *versions,
         *source_request.headers,
@@ -79,7 +79,7 @@ async def copy_object(request: S3Request, gateway: Gateway) -> S3Response:
 
 
 class _Plan:
-    """The copy that the request makes of any source that is found."""
+    """Plans the copy for whichever source version is found."""
 
     def __init__(
         self,
@@ -108,14 +108,12 @@ class _Plan:
             and not says_encryption(headers)
             and REDIRECT_LOCATION not in headers
             and "x-amz-storage-class" not in headers
-            and BUCKET_CONFIGURATION not in bucket.configurations  # it may have changed since
+            and BUCKET_CONFIGURATION not in bucket.configurations  # the default may have changed
         )
 
     def __call__(self, source: ObjectMetadata) -> CopyPlan:
         self._source_request.check(source)
-        is_changed = hides_content(
-            source.encryption
-        )  # the copy is under the key that is usual here
+        is_changed = hides_content(source.encryption)  # the copy uses the default key instead
         if self._is_illegal and not is_changed and self._algorithm in (None, _algorithm_of(source)):
             raise InvalidRequest(
                 "This copy request is illegal because it is trying to copy an object to itself "
@@ -136,8 +134,8 @@ class _Plan:
         return CopyPlan(metadata, self._new_checksum(source))
 
     def _content_headers_of(self, source: ObjectMetadata) -> dict[str, str]:
-        """The headers of the source, but for its website redirect, which each object has for
-        itself.
+        """Returns the source's content headers, except the website redirect, which is never
+        copied.
         """
         kept = {**source.content_headers}
         kept.pop(REDIRECT_LOCATION, None)
@@ -145,7 +143,9 @@ class _Plan:
         return kept if asked is None else {**kept, REDIRECT_LOCATION: asked}
 
     def _new_checksum(self, source: ObjectMetadata) -> NewChecksum | None:
-        """In the algorithm of the source, if the request names none; None where it is there."""
+        """Returns the checksum to compute, or None if the source's checksum can be reused. The
+        algorithm defaults to the source's.
+        """
         own = _algorithm_of(source)
         algorithm = self._algorithm or own or DEFAULT_ALGORITHM
         if (

@@ -1,4 +1,4 @@
-"""The preflight request of browsers. Source: S3 API Reference, "OPTIONS object"."""
+"""The CORS preflight request. Source: S3 API Reference, "OPTIONS object"."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 async def cors_preflight(request: S3Request, gateway: Gateway) -> S3Response:
-    """Answers whether a page may send its request; the headers are those of every answer."""
+    """Checks whether a cross-origin request is allowed. The application adds the CORS headers."""
     if "origin" not in request.headers or "access-control-request-method" not in request.headers:
         raise BadRequest(
             "Insufficient information. Origin and Access-Control-Request-Method request headers "

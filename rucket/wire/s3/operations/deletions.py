@@ -48,7 +48,7 @@ _KEYS_PER_SLICE = 20
 
 
 async def delete_object(request: S3Request, gateway: Gateway) -> S3Response:
-    """Deletes an object, or a version of it, if it is there."""
+    """Deletes an object or a specific version, if it exists."""
     version = requested_version(request)
     action = "s3:DeleteObject" if version is None else "s3:DeleteObjectVersion"
     bucket = bucket_of(gateway, request, action)
@@ -97,7 +97,7 @@ def _seconds(text: str) -> int:
 
 
 async def delete_objects(request: S3Request, gateway: Gateway) -> S3Response:
-    """Deletes up to 1,000 objects, each for itself; missing ones count as deleted."""
+    """Deletes up to 1,000 objects independently. Missing objects count as deleted."""
     bucket = gateway.index.read(lambda snapshot: existing_bucket(snapshot, request.bucket or ""))
     if request.requester.is_anonymous and not bucket.configurations:
         raise AccessDenied
@@ -110,7 +110,7 @@ async def delete_objects(request: S3Request, gateway: Gateway) -> S3Response:
         except S3Error as error:
             outcomes[position] = error
         if position % _KEYS_PER_SLICE == _KEYS_PER_SLICE - 1:
-            # A policy may take a while for each of them.
+            # Yield to other tasks, because evaluating a policy for each key can be slow.
             await gateway.tasks.sleep(0)
     deleted = await objects.delete_objects(gateway, bucket, list(deletions.values()))
     outcomes.update(zip(deletions, deleted, strict=True))
@@ -127,7 +127,7 @@ async def delete_objects(request: S3Request, gateway: Gateway) -> S3Response:
 
 
 def _deletion(request: S3Request, bucket: BucketInfo, item: ObjectToDelete) -> Deletion:
-    """The deletion, if the sender may do it."""
+    """Authorizes an entry of the request and returns its deletion."""
     check_object_key(item.key)
     version = None if item.version_id is None else parse_version_id(item.version_id)
     action = "s3:DeleteObject" if version is None else "s3:DeleteObjectVersion"

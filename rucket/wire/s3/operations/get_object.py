@@ -48,7 +48,7 @@ async def get_object(request: S3Request, gateway: Gateway) -> S3Response:
 
 
 async def head_object(request: S3Request, gateway: Gateway) -> S3Response:
-    """Answers as GetObject would, without the body."""
+    """Returns the same headers as GetObject, without the body."""
     selection = select_object(request, gateway, "s3:GetObject")
 
     access, version = reading_access(request, "s3:GetObject"), requested_version(request)

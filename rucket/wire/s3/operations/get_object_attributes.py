@@ -31,7 +31,7 @@ _ATTRIBUTES: Final = frozenset({"ETag", "Checksum", "ObjectParts", "StorageClass
 
 
 async def get_object_attributes(request: S3Request, gateway: Gateway) -> S3Response:
-    """The requested attributes of an object, or of a version of it, without its bytes."""
+    """Returns the requested attributes of an object version, without its data."""
     wanted = {name.strip() for name in request.headers.get(_HEADER, "").split(",")} - {""}
     if not wanted:
         raise InvalidRequest(f"Missing required header for this request: {_HEADER}")
@@ -81,13 +81,13 @@ def _checksum(checksum: Checksum | None) -> str:
     if checksum is None:
         return ""
     kind = f"<ChecksumType>{checksum.type}</ChecksumType>"
-    # How many parts it is made of, which HEAD says behind the digest, is in ObjectParts here.
+    # HEAD appends the part count to the digest. Here, the count is in ObjectParts instead.
     digest = msgspec.structs.replace(checksum, value=checksum.value.partition("-")[0])
     return f"<Checksum>{_value(digest)}{kind}</Checksum>"
 
 
 def _parts(metadata: ObjectMetadata, after: int, limit: int) -> str:
-    """Of an object that was uploaded at once S3 says nothing here."""
+    """Renders the ObjectParts element, which S3 omits for objects that are not multipart."""
     if not metadata.parts:
         return ""
     shown = [part for part in metadata.parts if part.part_number > after]

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 async def list_object_versions(request: S3Request, gateway: Gateway) -> S3Response:
-    """A page of the versions and delete markers in a bucket."""
+    """Returns a page of the versions and delete markers in a bucket."""
     bucket = bucket_of(gateway, request, "s3:ListBucketVersions")
     parameters = request.query
     key_marker = parameters.single("key-marker") or ""
@@ -66,9 +66,11 @@ async def list_object_versions(request: S3Request, gateway: Gateway) -> S3Respon
 def _marker(
     gateway: Gateway, bucket: BucketInfo, key: str, version_id: str | None
 ) -> VersionName | None:
-    """The version that a page starts after. The null version is looked for, since its id doesn't
-    say where it is; if it has gone, the page starts with the newest version of the key: better one
-    twice than one never.
+    """Returns the version after which a page starts.
+
+    The null version must be looked up, because its ID does not encode its position. If it has been
+    deleted, the page starts at the key's newest version, which may repeat entries but never skips
+    any.
     """
     if not version_id:
         return None

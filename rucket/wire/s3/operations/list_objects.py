@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 async def list_objects(request: S3Request, gateway: Gateway) -> S3Response:
-    """A page of the objects of a bucket."""
+    """Returns a page of the objects in a bucket."""
     bucket = bucket_of(gateway, request, "s3:ListBucket")
     query = _query(request, bucket, request.query.single("marker") or "")
     url_encoded = parse_url_encoding(request.query)
@@ -36,10 +36,10 @@ async def list_objects(request: S3Request, gateway: Gateway) -> S3Response:
 
 
 async def list_objects_v2(request: S3Request, gateway: Gateway) -> S3Response:
-    """A page of the objects of a bucket.
+    """Returns a page of the objects in a bucket.
 
-    A continuation token wins over `start-after`; both are echoed. An empty token is refused: a loop
-    that sends one would begin again for ever.
+    A continuation token takes precedence over `start-after`, and both are echoed. An empty token is
+    rejected, because a client loop that sends it would restart the listing forever.
     """
     bucket = bucket_of(gateway, request, "s3:ListBucket")
     parameters = request.query

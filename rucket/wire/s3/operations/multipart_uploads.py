@@ -69,7 +69,7 @@ _NO_CONTENT = 204
 
 
 async def create_multipart_upload(request: S3Request, gateway: Gateway) -> S3Response:
-    """Starts an upload, with all metadata of the object."""
+    """Starts an upload and records the future object's metadata."""
     bucket = bucket_of(gateway, request, "s3:PutObject")
     encryption = await encryption_of_write(request, gateway, bucket)
     key = key_of(request)
@@ -118,7 +118,7 @@ async def upload_part(request: S3Request, gateway: Gateway) -> S3Response:
 
 
 async def upload_part_copy(request: S3Request, gateway: Gateway) -> S3Response:
-    """Adds an object, or a range of one, as a part of an upload."""
+    """Copies an object, or a range of it, as a part of an upload."""
     with gateway.index.snapshot() as snapshot:
         bucket = bucket_of_parts(snapshot, request)
         part_number = requested_part_number(request)
@@ -192,7 +192,7 @@ async def list_multipart_uploads(request: S3Request, gateway: Gateway) -> S3Resp
 
 
 def _upload_id_marker(request: S3Request) -> bytes | None:
-    """The upload id marker, which counts only together with a key marker."""
+    """Returns the upload ID marker, which applies only together with a key marker."""
     text = request.query.get("upload-id-marker")
     if not text or not request.query.get("key-marker"):
         return None
@@ -205,7 +205,7 @@ def _upload_id_marker(request: S3Request) -> bytes | None:
 
 
 async def complete_multipart_upload(request: S3Request, gateway: Gateway) -> S3Response:
-    """Makes an object of the parts that the request lists. It may be repeated."""
+    """Assembles an object from the listed parts. The request is idempotent."""
     bucket = gateway.index.read(lambda snapshot: bucket_of_parts(snapshot, request))
     name = requested_upload(request, bucket)
     body = await read_small(request.body, COMPLETE_SIZE_BYTES_MAX)
@@ -237,7 +237,7 @@ async def complete_multipart_upload(request: S3Request, gateway: Gateway) -> S3R
 
 
 async def abort_multipart_upload(request: S3Request, gateway: Gateway) -> S3Response:
-    """Ends an upload and gives up its parts."""
+    """Aborts an upload and discards its parts."""
     with gateway.index.snapshot() as snapshot:
         bucket = upload_bucket(snapshot, request, "s3:AbortMultipartUpload")
     await abort_upload(gateway, requested_upload(request, bucket))

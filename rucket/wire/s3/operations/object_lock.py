@@ -54,7 +54,7 @@ class _LegalHold(Configuration, frozen=True):
 
 
 async def get_object_retention(request: S3Request, gateway: Gateway) -> S3Response:
-    """How long a version is locked."""
+    """Returns the retention of a version."""
     metadata, _ = _find(request, gateway, "s3:GetObjectRetention")
     if metadata.retention is None:
         raise NoSuchObjectLockConfiguration
@@ -66,7 +66,7 @@ async def get_object_retention(request: S3Request, gateway: Gateway) -> S3Respon
 
 
 async def put_object_retention(request: S3Request, gateway: Gateway) -> S3Response:
-    """Locks a version for a time; without a mode, the lock goes."""
+    """Sets the retention of a version. A document without a mode removes the retention."""
     document = await read_small(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
     _, bucket = _find(_with_retention(request, document), gateway, "s3:PutObjectRetention")
     wanted = read_configuration(document, "Retention", _Retention)
@@ -94,7 +94,7 @@ async def put_object_retention(request: S3Request, gateway: Gateway) -> S3Respon
 
 
 async def get_object_legal_hold(request: S3Request, gateway: Gateway) -> S3Response:
-    """Whether a version is held."""
+    """Returns the legal hold status of a version."""
     metadata, _ = _find(request, gateway, "s3:GetObjectLegalHold")
     if not metadata.legal_hold and not metadata.had_legal_hold and tells_released_holds(gateway):
         raise NoSuchObjectLockConfiguration
@@ -103,7 +103,7 @@ async def get_object_legal_hold(request: S3Request, gateway: Gateway) -> S3Respo
 
 
 async def put_object_legal_hold(request: S3Request, gateway: Gateway) -> S3Response:
-    """Holds a version, or lets it go."""
+    """Places or releases a legal hold on a version."""
     document = await read_small(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
     _, bucket = _find(_with_legal_hold(request, document), gateway, "s3:PutObjectLegalHold")
     wanted = read_configuration(document, "LegalHold", _LegalHold)
@@ -115,8 +115,8 @@ async def put_object_legal_hold(request: S3Request, gateway: Gateway) -> S3Respo
 
 
 def _with_retention(request: S3Request, document: bytes) -> S3Request:
-    """The request as policies see it: with the retention in its body. Only a requester with
-    permission learns what is wrong with the body.
+    """Exposes the retention in the body to policy conditions as headers. Parse errors are deferred,
+    so that only an authorized requester sees them.
     """
     try:
         wanted = read_configuration(document, "Retention", _Retention)

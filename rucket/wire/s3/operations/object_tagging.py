@@ -35,7 +35,7 @@ _NO_CONTENT = 204
 
 
 async def get_object_tagging(request: S3Request, gateway: Gateway) -> S3Response:
-    """The tags of a version, by key."""
+    """Returns the tags of a version, sorted by key."""
     metadata, _ = _find(request, gateway, "s3:GetObjectTagging")
     tags = tuple(Tag(key=key, value=value) for key, value in sorted(metadata.tags.items()))
     document = write_configuration(Tagging(tag_set=TagSet(tag=tags)), _ROOT)
@@ -55,7 +55,7 @@ async def put_object_tagging(request: S3Request, gateway: Gateway) -> S3Response
 
 
 async def delete_object_tagging(request: S3Request, gateway: Gateway) -> S3Response:
-    """Takes all tags of a version away."""
+    """Removes all tags from a version."""
     metadata, bucket = _find(request, gateway, "s3:DeleteObjectTagging")
     changes = ObjectChanges(tags={})
     await change_object(gateway, bucket, key_of(request), requested_version(request), changes)
@@ -67,8 +67,8 @@ def _find(request: S3Request, gateway: Gateway, action: str) -> tuple[ObjectMeta
 
 
 def _with_tags(request: S3Request, document: bytes) -> S3Request:
-    """The request as policies see it: with the tags in its body. Only a requester with permission
-    learns what is wrong with them.
+    """Exposes the tags in the body to policy conditions as a header. Parse errors are deferred, so
+    that only an authorized requester sees them.
     """
     try:
         tags = read_configuration(document, _ROOT, Tagging).tag_set.tag

@@ -1,4 +1,4 @@
-"""PostObject: an upload by a form in a browser. Source: S3 API Reference, "POST Object"."""
+"""PostObject, the browser form upload. Source: S3 API Reference, "POST Object"."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ _HEADERS = frozenset(
     }
 )
 _FILE_NAME = "${filename}"
-"""Stands for the file's name in the browser, in all fields but these."""
+"""A placeholder for the uploaded file's name, replaced in all fields except `_SIGNED_FIELDS`."""
 _SIGNED_FIELDS = frozenset({"policy", "signature", "x-amz-signature"})
 _CREATED = 201
 _OK = 200
@@ -53,7 +53,9 @@ _SEE_OTHER = 303
 
 
 async def post_object(request: S3Request, gateway: Gateway) -> S3Response:
-    """Makes an object of the file in a form; its fields stand for the headers of other uploads."""
+    """Stores the file in a form as an object. The form's fields take the place of request
+    headers.
+    """
     form = FormUpload(request.body, request.headers.get("content-type", ""))
     await form.read_fields()
     fields = form.fields
@@ -99,7 +101,7 @@ def _answer(
     redirect: str,
     stored: objects.StoredObject,
 ) -> S3Response:
-    """The answer that the form asks for, or the redirect of the browser."""
+    """Builds the response or redirect that the form requests."""
     bucket, key = asked.bucket or "", asked.key or ""
     path = f"{asked.raw_path.rstrip('/')}/{uri_encode(key.encode(), keep_slash=True)}"
     location = address_of(msgspec.structs.replace(asked, raw_path=path), gateway.settings)
@@ -124,7 +126,7 @@ def _answer(
 
 
 def _redirect(fields: Mapping[str, str]) -> str:
-    """The address of the browser's redirect; empty where the form has none that can be read."""
+    """Returns the form's redirect URL, or an empty string if it is missing or invalid."""
     address = fields.get("success_action_redirect") or fields.get("redirect") or ""
     try:
         is_address = urlsplit(address).scheme in ("http", "https")
@@ -134,16 +136,16 @@ def _redirect(fields: Mapping[str, str]) -> str:
 
 
 def _headers(fields: Mapping[str, str]) -> dict[str, str]:
-    """The fields of a form, as headers: one character for one byte.
+    """Converts the fields of a form to latin-1 headers.
 
     Raises:
-        InvalidArgument: no header can have such a value; a line break in it could pass for another
-            header where it is sent back.
+        InvalidArgument: a value is not valid in a header. A line break could inject a header into
+            later responses.
     """
     headers = {}
     for name, value in fields.items():
         if name in _HEADERS or name[:6] == "x-amz-":
-            # Metadata may be any text: it is encoded where it has to be.
+            # User metadata may contain any text, because it is encoded on output.
             if not (is_header_value(value) or name.startswith(PREFIX)):
                 raise InvalidArgument(
                     "This field stands for a header that can't be sent.",

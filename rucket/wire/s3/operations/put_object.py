@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 async def put_object(request: S3Request, gateway: Gateway) -> S3Response:
-    """Makes a new current version of an object of the request's body."""
+    """Stores the request body as the new current version of an object."""
     bucket = bucket_of(gateway, request, "s3:PutObject")
     metadata = new_metadata(
         gateway, bucket, request.requester, describe_object(request, gateway, bucket)

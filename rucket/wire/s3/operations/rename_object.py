@@ -1,7 +1,7 @@
-"""RenameObject. S3 has it for directory buckets; here every bucket without versions has it.
+"""RenameObject. S3 supports it for directory buckets, and Rucket for any unversioned bucket.
 
-Renaming an object reads it, deletes it and writes it, and needs permission for all three. Source:
-S3 API Reference, "RenameObject".
+A rename reads, deletes and writes an object, so it needs all three permissions. Source: S3 API
+Reference, "RenameObject".
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ _TOKEN_LENGTH_MAX = 64
 
 
 async def rename_object(request: S3Request, gateway: Gateway) -> S3Response:
-    """Gives an object another key, with all that is known of it."""
+    """Moves an object and all its metadata to a new key."""
     await check_contents(request, "RenameObject")
     source_key, key = _source_key(request), key_of(request)
     token = request.headers.get(_TOKEN, "")
@@ -82,7 +82,7 @@ def _source_key(request: S3Request) -> str:
 
 
 def _check(conditions: Preconditions, found: ObjectMetadata | None, name: str) -> None:
-    """Returns if the conditions hold; a missing object neither matches nor was modified."""
+    """Checks the preconditions. A missing object neither matches nor counts as modified."""
     if found is not None:
         verdict = conditions.evaluate_copy(found.etag, modified_ms(found))
     else:

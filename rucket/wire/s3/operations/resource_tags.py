@@ -1,6 +1,7 @@
-"""The tags of a bucket by the S3 Control API, by which infrastructure tools read and change them.
-They are those of GetBucketTagging. Source: S3 API Reference, "Amazon S3 Control",
-ListTagsForResource, TagResource, UntagResource.
+"""Bucket tags through the S3 Control API, which infrastructure tools use.
+
+These are the same tags that GetBucketTagging returns. Source: S3 API Reference, "Amazon S3
+Control", ListTagsForResource, TagResource, UntagResource.
 """
 
 from __future__ import annotations
@@ -38,13 +39,13 @@ _NO_CONTENT = 204
 
 
 class _TaggedResource(Configuration, frozen=True):
-    """Root of requests and answers."""
+    """The root element of requests and responses."""
 
     tags: TagSet = TagSet()
 
 
 async def list_tags_for_resource(request: S3Request, gateway: Gateway) -> S3Response:
-    """The tags; a bucket without any has an empty list."""
+    """Returns the bucket's tags, which may be an empty list."""
     found = _tags(bucket_of(gateway, request, "s3:ListTagsForResource"))
     listed = _TaggedResource(tags=TagSet(tag=_as_list(found)))
     document = write_configuration(listed, "ListTagsForResourceResult", NAMESPACE)
@@ -52,7 +53,7 @@ async def list_tags_for_resource(request: S3Request, gateway: Gateway) -> S3Resp
 
 
 async def tag_resource(request: S3Request, gateway: Gateway) -> S3Response:
-    """Adds tags, or gives present ones other values."""
+    """Adds tags or updates their values."""
     bucket = bucket_of(gateway, request, "s3:TagResource")
     document = await read_small(request.body, CONFIGURATION_SIZE_BYTES_MAX)
     wanted = read_configuration(document, "TagResourceRequest", _TaggedResource).tags.tag
@@ -61,7 +62,7 @@ async def tag_resource(request: S3Request, gateway: Gateway) -> S3Response:
 
 
 async def untag_resource(request: S3Request, gateway: Gateway) -> S3Response:
-    """Takes the tags with these keys away; missing ones are fine."""
+    """Removes the tags with the given keys, ignoring missing keys."""
     bucket = bucket_of(gateway, request, "s3:UntagResource")
     unwanted = frozenset(request.query.get_all("tagKeys"))
     left = {key: value for key, value in _tags(bucket).items() if key not in unwanted}

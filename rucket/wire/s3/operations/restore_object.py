@@ -33,7 +33,7 @@ _OF_QUERIES = ("OutputLocation", "SelectParameters", "Type")
 
 
 async def restore_object(request: S3Request, gateway: Gateway) -> S3Response:
-    """Makes an archived object readable for some days, or for more days than it is."""
+    """Makes an archived object readable for some days, or extends an existing restore."""
     access = access_of(request, "s3:RestoreObject", prefix=request.key)
     _, bucket = accessible_version(request, gateway, access)
     document = await read_small(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
@@ -46,7 +46,7 @@ async def restore_object(request: S3Request, gateway: Gateway) -> S3Response:
 
 
 def _days(root: Element) -> int:
-    """For how long; the tier says how fast, which is the same for all here."""
+    """Returns the requested number of days. The tier is validated but has no effect."""
     for name in _OF_QUERIES:
         if root.children_named(name):
             raise OperationNotImplemented(

@@ -1,7 +1,7 @@
-"""ACLs as requests and answers have them: canned, as headers with grants, as a document.
+"""Parses and renders ACLs in their canned, grant header and XML forms.
 
-Source: S3 API Reference, "PutBucketAcl", "PutObjectAcl", "GetBucketAcl"; S3 User Guide, "Access
-control list (ACL) overview".
+Source: S3 API Reference, "PutBucketAcl", "PutObjectAcl" and "GetBucketAcl", and S3 User Guide,
+"Access control list (ACL) overview".
 """
 
 from __future__ import annotations
@@ -46,11 +46,11 @@ _INSTANCE = "http://www.w3.org/2001/XMLSchema-instance"
 
 
 def acl_of_headers(headers: Mapping[str, str], gateway: Gateway) -> RequestedAcl:
-    """The ACL that a request's headers ask for.
+    """Parses the ACL in a request's headers.
 
     Raises:
-        InvalidRequest: a canned one, and grants as well. InvalidArgument,
-        UnresolvableGrantByEmailAddress: there is no such ACL, or no such user.
+        InvalidRequest: the request has both a canned ACL and grants.
+        InvalidArgument, UnresolvableGrantByEmailAddress: the canned ACL or a grantee is unknown.
     """
     canned = headers.get(CANNED_HEADER, "")
     grants = [(name, headers[name]) for name in GRANT_HEADERS if name in headers]
@@ -82,12 +82,12 @@ def _grantees(name: str, value: str) -> list[tuple[str, str]]:
 
 
 def acl_of_document(body: bytes, gateway: Gateway, owner_id: str) -> RequestedAcl:
-    """The ACL in a document; grants may be none.
+    """Parses an ACL document, which may have no grants.
 
     Raises:
-        MalformedACLError: it isn't one.
-        AccessDenied, InvalidArgument, UnresolvableGrantByEmailAddress: it names another owner, or
-            an unknown user.
+        MalformedACLError: the document is invalid.
+        AccessDenied, InvalidArgument, UnresolvableGrantByEmailAddress: the document names a
+            different owner or an unknown user.
     """
     try:
         root = parse_document(body, "AccessControlPolicy", ACL_SIZE_BYTES_MAX)
@@ -112,7 +112,7 @@ def acl_of_document(body: bytes, gateway: Gateway, owner_id: str) -> RequestedAc
 
 
 def _grantee(element: Element) -> tuple[str, str]:
-    """The grantee, with the kind of its name: the element that is there says more than the type."""
+    """Returns the grantee's kind and name. The child element decides, not the type attribute."""
     for name, kind in (("ID", "id"), ("URI", "uri"), ("EmailAddress", "emailaddress")):
         if text := element.optional_text(name):
             return kind, text.strip()
@@ -120,10 +120,10 @@ def _grantee(element: Element) -> tuple[str, str]:
 
 
 def read_grant(gateway: Gateway, snapshot: Snapshot, permission: str, kind: str, who: str) -> Grant:
-    """A permission for the grantee that a request names by ``id``, ``emailaddress`` or ``uri``.
+    """Resolves a grant to a grantee that is identified by ``id``, ``emailaddress`` or ``uri``.
 
     Raises:
-        InvalidArgument, UnresolvableGrantByEmailAddress: there is no such user or group.
+        InvalidArgument, UnresolvableGrantByEmailAddress: the user or group does not exist.
     """
     if kind == "uri":
         if who not in GROUPS:
@@ -140,7 +140,7 @@ def read_grant(gateway: Gateway, snapshot: Snapshot, permission: str, kind: str,
 
 
 def write_acl(gateway: Gateway, owner_id: str, acl: AccessControlList) -> bytes:
-    """The document that answers with an ACL."""
+    """Renders an ACL as a response document."""
     with gateway.index.snapshot() as snapshot:
         names = {
             canonical_id: display_name_of(gateway.settings, snapshot, canonical_id)
@@ -155,7 +155,7 @@ def write_acl(gateway: Gateway, owner_id: str, acl: AccessControlList) -> bytes:
             else f'Group"><URI>{escape(grant.group)}</URI>'
         )
         + f"</Grantee><Permission>{grant.permission}</Permission></Grant>"
-        # The owner's first: some clients look at no other.
+        # List the owner's grant first, because some clients read only the first grant.
         for grant in sorted(acl.grants, key=lambda grant: grant.grantee_id != owner_id)
     )
     return document(

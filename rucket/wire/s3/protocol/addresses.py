@@ -1,7 +1,7 @@
-"""The addresses that answers name, as clients reach them.
+"""Builds the client-facing URLs that appear in responses.
 
-A client's signature covers its Host header, so that no proxy can change it: host and path are the
-client's own, in either style. Only whether it spoke TLS to a proxy has to be found out.
+The signature covers the Host header, so a proxy cannot change it, and the request's host and path
+are what the client used. Only the scheme is uncertain, because a proxy may terminate TLS.
 """
 
 from __future__ import annotations
@@ -20,18 +20,18 @@ _SCHEMES = frozenset({"http", "https"})
 
 
 def arn_header(bucket: str) -> tuple[str, str]:
-    """The name by which policies call a bucket, as an answer says it."""
+    """Returns the response header with a bucket's ARN."""
     return "x-amz-bucket-arn", f"{BUCKET_ARN_PREFIX}{bucket}"
 
 
 def address_of(request: S3Request, settings: ServiceSettings) -> str:
-    """The URL of the bucket or object that a request is about."""
+    """Returns the URL of the request's bucket or object."""
     path = uri_encode(unquote_to_bytes(request.raw_path.encode("latin-1")), keep_slash=True)
     return f"{scheme_of(request, settings)}://{request.host}{path}"
 
 
 def scheme_of(request: S3Request, settings: ServiceSettings) -> str:
-    """``http`` or ``https``, as the client speaks it, maybe to a proxy."""
+    """Returns the scheme that the client used, even if it connected through a proxy."""
     if settings.public_url:
         public = urlsplit(settings.public_url)
         if f".{request.host.lower()}".endswith(f".{public.netloc}"):

@@ -1,4 +1,4 @@
-"""The payload of a request, as it comes in from the HTTP server: unframed, bounded, verified.
+"""Reads a request body from the HTTP server, removing its framing and enforcing limits and digests.
 
 ::
 
@@ -6,10 +6,10 @@
                         │ trailers                             │ hashers()
                         └──────────────> verify() <────────────┘
 
-The bytes are verified by a declared SHA-256 or chunk signatures (`x-amz-content-sha256`),
-`Content-MD5`, `x-amz-checksum-*` as header or trailer, and the declared length. Until `verify` has
-returned, nothing of a body is to be believed. Source: S3 API Reference, "PutObject", "Checking
-object integrity" and "Transferring Payload in Multiple Chunks".
+A body is verified against its declared length, its SHA-256 or chunk signatures
+(`x-amz-content-sha256`), `Content-MD5`, and any `x-amz-checksum-*` header or trailer. Do not trust
+a body until `verify` has returned. Source: S3 API Reference, "PutObject", "Checking object
+integrity" and "Transferring Payload in Multiple Chunks".
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from rucket.wire.sigv4.signature import SigningContext
 
 DECODED_INLINE_BYTES_MAX = 128 * 1024
-"""Signed chunks above this are hashed off the event loop."""
+"""Signed chunks above this size are hashed off the event loop."""
 
 _DECODED_LENGTH = "x-amz-decoded-content-length"
 _FRAMING_BYTES_PER_PAYLOAD_BYTE = 2
@@ -65,7 +65,7 @@ _FRAMING_BYTES_MAX = 64 * 1024
 
 
 class BodyPromises(msgspec.Struct, frozen=True):
-    """The promises of a request about its body, beside the length: None for missing ones."""
+    """The digests that a request declares for its body. Each is None if it is not declared."""
 
     sha256: str | None = None
     md5: bytes | None = None
@@ -75,15 +75,15 @@ class BodyPromises(msgspec.Struct, frozen=True):
 def read_promises(
     headers: Mapping[str, str], context: SigningContext | None, *, checksum_covers_body: bool
 ) -> BodyPromises:
-    """The promises of the headers.
+    """Parses the digests that the headers declare.
 
     Args:
-        context: of the signature; None for an anonymous request.
-        checksum_covers_body: False where `x-amz-checksum-*` is about something else, as in
-            CompleteMultipartUpload.
+        context: the signing context, or None for an anonymous request.
+        checksum_covers_body: False if `x-amz-checksum-*` describes something other than the body,
+            as in CompleteMultipartUpload.
 
     Raises:
-        InvalidRequest, InvalidDigest, BadDigest: a header makes no sense.
+        InvalidRequest, InvalidDigest, BadDigest: a header is invalid.
     """
     sha256 = None
     if context is not None and context.payload.kind is PayloadKind.SHA256:
@@ -93,10 +93,10 @@ def read_promises(
 
 
 class IncomingBytes:
-    """The bytes that a client sends after the headers, message by message.
+    """The raw bytes that a client sends after the headers.
 
-    A client may send nothing for a while, and after as long in all it must have kept up a rate:
-    one that sends a byte now and then would hold its place among the requests in flight for ever.
+    Both an idle timeout and a minimum average rate are enforced. Without the rate, a client that
+    trickles bytes could occupy a request slot forever.
 
     Attributes:
         recording: if set, receives a copy of every byte that is read, including any framing.
@@ -125,11 +125,11 @@ class IncomingBytes:
         self.received_bytes = 0
 
     async def read(self) -> bytes | bytearray:
-        """The bytes of the next message; `has_ended` is set with the last one.
+        """Returns the bytes of the next message, and sets `has_ended` on the last message.
 
         Raises:
-            RequestTimeout: nothing came in time, or too little.
-            IncompleteBody: the client went away.
+            RequestTimeout: the client stalled or sent too slowly.
+            IncompleteBody: the client disconnected.
         """
         self._has_begun = True
         if self._left_s <= 0:
@@ -159,15 +159,16 @@ class IncomingBytes:
     def is_left_unread(self) -> bool:
         """Whether the client is sending bytes that no operation has read.
 
-        A client that waits for ``100 Continue`` isn't: it sends nothing after a final answer.
+        This is false for a client that awaits ``100 Continue``, which sends no body after a final
+        response.
         """
         return not self.has_ended and (self._has_begun or "expect" not in self._headers)
 
     async def discard(self, size_bytes_max: int) -> None:
-        """Reads on until the end, so that the client gets to see an early answer.
+        """Drains the body, so that the client can see an early response.
 
-        Doesn't begin with more than `size_bytes_max` bytes, where the client said how many it will
-        be; stops after as many, or when the client is gone or too slow.
+        Does nothing if the declared length exceeds `size_bytes_max`. Stops after that many bytes,
+        or if the client disconnects or is too slow.
         """
         limit = self.received_bytes + size_bytes_max
         if _announced_bytes(self._headers) > limit:
@@ -180,17 +181,17 @@ class IncomingBytes:
 
 
 class RequestBody(Body):
-    """The payload in the incoming bytes.
+    """The decoded payload of a request.
 
     Args:
-        context: of the signature; None for an anonymous request.
-        promises: compared by `verify`.
-        settings: how large and how slow a body may be.
-        tasks: for hashing large pieces off the event loop.
-        memory: for operations that need the body as a whole.
+        context: the signing context, or None for an anonymous request.
+        promises: the declared digests, which `verify` checks.
+        settings: the limits on body size and rate.
+        tasks: used to hash large pieces off the event loop.
+        memory: the budget for operations that buffer the whole body.
 
     Raises:
-        InvalidRequest: a header about the length or the framing makes no sense.
+        InvalidRequest: a length or framing header is invalid.
         EntityTooLarge: the declared length is too large.
     """
 
@@ -212,8 +213,8 @@ class RequestBody(Body):
         self._decoder: ChunkedPayloadDecoder | None = None
         self._hashes_chunks = False
         self.size_bytes = 0 if incoming.has_ended else self._content_length
-        # `x-amz-content-sha256` is a digest or says that there is a framing. ``aws-chunked`` in
-        # Content-Encoding says nothing: clients send it with plain bodies, too.
+        # Only `x-amz-content-sha256` indicates chunk framing. ``aws-chunked`` in Content-Encoding
+        # is unreliable, because clients also send it with plain bodies.
         if promises.sha256 is None and context is not None and context.payload.kind.is_chunked:
             self.size_bytes = parse_content_length(headers.get(_DECODED_LENGTH), _DECODED_LENGTH)
             self._decoder = ChunkedPayloadDecoder(
@@ -295,7 +296,7 @@ class RequestBody(Body):
     async def _decode(
         self, decoder: ChunkedPayloadDecoder, data: bytes | bytearray
     ) -> bytearray | memoryview:
-        """The payload in `data`; several chunks in a buffer that `ingest` takes without a copy."""
+        """Decodes `data`. Several chunks are joined into a buffer that `ingest` need not copy."""
         framed_bytes_max = self._size_bytes_max * _FRAMING_BYTES_PER_PAYLOAD_BYTE
         if self._incoming.received_bytes > framed_bytes_max + _FRAMING_BYTES_MAX:
             raise self._too_large(self._incoming.received_bytes)
@@ -313,7 +314,7 @@ class RequestBody(Body):
 
 
 class NoBody(Body):
-    """The body of a request that has none and needs none, as nearly every GET."""
+    """The body of a request that has no body, such as almost every GET."""
 
     size_bytes: int | None = 0
     memory = UploadMemory()
@@ -334,18 +335,18 @@ class NoBody(Body):
 
     @override
     def verify(self) -> None:
-        """Promises about a missing body aren't looked at."""
+        """Does nothing. Digests declared for an absent body are ignored."""
 
 
 NO_BODY = NoBody()
 
 
 class ChecksummedBody:
-    """A request's body, with the checksums that are kept and answered.
+    """Wraps a request body and computes the checksums that are stored and returned.
 
     Args:
-        body: of the request; it verifies the request's declarations.
-        kept: the algorithm to keep; None keeps the declared one, or the default.
+        body: the request body, which verifies the declared digests.
+        kept: the algorithm to store. None uses the declared algorithm or the default.
     """
 
     __slots__ = ("_body", "_hasher", "_hashers", "_kept", "md5", "read", "size_bytes", "verify")
@@ -358,7 +359,7 @@ class ChecksummedBody:
         self._kept = kept
         self._hashers = body.hashers()
         md5 = body.md5
-        if md5 is None:  # it costs more than everything else together: never twice
+        if md5 is None:  # MD5 costs more than everything else, so never compute it twice
             md5 = hashlib.md5(usedforsecurity=False)
             self._hashers.append(md5)
         self.md5 = md5
@@ -372,15 +373,15 @@ class ChecksummedBody:
         self.verify = body.verify
 
     def hashers(self) -> list[Hasher]:
-        """The hashers, which must see every byte."""
+        """Returns the hashers, which must be fed every byte."""
         return self._hashers
 
     def checksum(self) -> Checksum:
-        """The one that is kept, once the body has been verified."""
+        """Returns the checksum to store. Call this after the body has been verified."""
         return whole_checksum(self._kept, self._hasher.digest())
 
     def answered_checksum(self) -> Checksum:
-        """The one that the client is told: in the algorithm it used, if it did."""
+        """Returns the checksum for the response, in the client's algorithm if it declared any."""
         declared = self._body.declared_checksum
         if declared is None:
             return self.checksum()
@@ -390,18 +391,18 @@ class ChecksummedBody:
 
 
 def _announced_bytes(headers: Mapping[str, str]) -> int:
-    """The content length; 0 where it isn't known, or isn't one."""
+    """Returns the Content-Length, or 0 if it is missing or invalid."""
     text = headers.get("content-length", "")
     return int(text) if text.isascii() and text.isdigit() else 0
 
 
 async def read_small(body: Body, size_bytes_max: int) -> bytes:
-    """The whole of a body that has to be looked at as a whole (an XML document), verified.
+    """Reads and verifies a whole body that must be buffered, such as an XML document.
 
     Raises:
-        MaxMessageLengthExceeded: it is longer than `size_bytes_max`.
-        SlowDown: there are many long ones at the moment.
-        S3Error: as `Body.read` and `Body.verify`.
+        MaxMessageLengthExceeded: the body is longer than `size_bytes_max`.
+        SlowDown: the memory budget for large documents is exhausted.
+        S3Error: see `Body.read` and `Body.verify`.
     """
     if (body.size_bytes or 0) > size_bytes_max:
         raise MaxMessageLengthExceeded(MaxMessageLengthBytes=str(size_bytes_max))

@@ -1,13 +1,13 @@
-"""Byte ranges of ``Range`` and ``x-amz-copy-source-range``.
+"""Parses the byte ranges in ``Range`` and ``x-amz-copy-source-range``.
 
 ::
 
     bytes=0-9    the first ten        bytes=-5   the last five
     bytes=10-    from the eleventh    0-9, bytes=9-0, bytes=0-1,4-5, lines=1-2   not a range
 
-S3 serves one range only: a header it doesn't understand, several ranges among them, is ignored and
-the whole object sent. A copy is strict instead. Source: RFC 9110 §14, S3 API Reference, "GetObject"
-and "UploadPartCopy".
+S3 serves only a single range. An invalid ``Range`` header, including a list of ranges, is ignored
+and the whole object is sent. A copy rejects an invalid range instead. Source: RFC 9110 §14, and S3
+API Reference, "GetObject" and "UploadPartCopy".
 """
 
 from __future__ import annotations
@@ -22,29 +22,29 @@ _DIGITS_MAX = 19
 
 @dataclass(frozen=True, slots=True)
 class ByteRange:
-    """``first`` to ``last``, both inclusive, counted from 0."""
+    """A zero-based byte range that includes both ``first`` and ``last``."""
 
     first: int
     last: int
 
     @property
     def size_bytes(self) -> int:
-        """How many bytes that is; at least one."""
+        """The length of the range, which is at least 1."""
         return self.last - self.first + 1
 
     def content_range(self, size_bytes: int) -> str:
-        """The ``Content-Range`` of an object of ``size_bytes``."""
+        """Formats the ``Content-Range`` header for an object of ``size_bytes``."""
         return f"bytes {self.first}-{self.last}/{size_bytes}"
 
 
 def resolve_range(header: str | None, size_bytes: int) -> ByteRange | None:
-    """The range that a ``Range`` header asks for, of an object of ``size_bytes``.
+    """Resolves a ``Range`` header against an object of ``size_bytes``.
 
     Returns:
-        The range, cut to the object, or None when the whole object is to be sent.
+        The range clipped to the object, or None if the whole object should be sent.
 
     Raises:
-        InvalidRange: no byte of the object lies in the range.
+        InvalidRange: the range contains no byte of the object.
     """
     if header is None:
         return None
@@ -66,10 +66,10 @@ def resolve_range(header: str | None, size_bytes: int) -> ByteRange | None:
 
 
 def parse_copy_source_range(header: str | None) -> ByteRange | None:
-    """Read ``x-amz-copy-source-range``, which has to name both ends.
+    """Parses ``x-amz-copy-source-range``, which must specify both ends.
 
     Raises:
-        InvalidArgument: it isn't ``bytes=first-last``.
+        InvalidArgument: the value is not ``bytes=first-last``.
     """
     if header is None:
         return None
@@ -85,11 +85,11 @@ def parse_copy_source_range(header: str | None) -> ByteRange | None:
 
 
 def check_copy_source_range(byte_range: ByteRange, size_bytes: int) -> None:
-    """A copied range has to lie within its source.
+    """Checks that a copy range is within its source.
 
     Raises:
-        InvalidRequest: it begins beyond ``size_bytes``.
-        InvalidArgument: it ends there.
+        InvalidRequest: the range starts beyond ``size_bytes``.
+        InvalidArgument: the range ends beyond ``size_bytes``.
     """
     if byte_range.first >= size_bytes:
         raise InvalidRequest("The specified copy range is invalid for the source object size")
@@ -102,7 +102,7 @@ def check_copy_source_range(byte_range: ByteRange, size_bytes: int) -> None:
 
 
 def _bounds(header: str) -> tuple[int | None, int | None] | None:
-    """Both ends as written, a missing one None; None when it isn't one range of bytes."""
+    """Returns both bounds, with None for an open end. Returns None unless it is a single range."""
     text = header.strip(" \t")
     if text[: len(_PREFIX)].lower() != _PREFIX:
         return None
@@ -119,5 +119,5 @@ def _bounds(header: str) -> tuple[int | None, int | None] | None:
 
 
 def _is_number(text: str) -> bool:
-    """Digits only, and no more of them than an object can need; empty counts."""
+    """Whether `text` is empty or a decimal number that is short enough to be an offset."""
     return not text or (text.isascii() and text.isdigit() and len(text) <= _DIGITS_MAX)

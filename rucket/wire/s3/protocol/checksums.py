@@ -1,4 +1,4 @@
-"""Additional checksums: declared by requests, computed, and combined for multipart objects.
+"""Parses, computes and combines S3's additional checksums.
 
 ::
 
@@ -11,15 +11,14 @@
     CRC64NVME    not possible                 the same
     others       hash of the parts' hashes    not possible
 
-A value that can't be a digest of its algorithm can't match any body: ``BadDigest``, where AWS
-says ``InvalidRequest``; clients see 400 either way. CRC32 comes from zlib, which was twice as fast
-as awscrt's; the other CRCs and xxHash from awscrt. All release the interpreter lock or take
+A value that is not a valid digest for its algorithm gets ``BadDigest``, whereas AWS returns
+``InvalidRequest``. Both are status 400. CRC32 comes from zlib, which measured twice as fast as
+awscrt. The other CRCs and xxHash come from awscrt. All of them release the GIL or take
 microseconds.
 
-A declared checksum is stored with the object once it has been verified. Where there is none,
-`DEFAULT_ALGORITHM` is computed, as S3 does: it costs a hundredth of what MD5 costs, covers the
-whole object and can be combined from those of parts. Source: S3 User Guide, "Checking object
-integrity".
+A declared checksum is verified and stored with the object. If none is declared, `DEFAULT_ALGORITHM`
+is computed, as in S3. It costs a hundredth as much as MD5, covers the whole object and can be
+combined across parts. Source: S3 User Guide, "Checking object integrity".
 """
 
 from __future__ import annotations
@@ -59,13 +58,13 @@ _CRC_COMBINATIONS: dict[ChecksumAlgorithm, Callable[[int, int, int], int]] = {
 
 
 class Hasher(Protocol):
-    """Computes one checksum as the bytes go by."""
+    """Computes a checksum incrementally."""
 
     def update(self, data: bytes | bytearray | memoryview, /) -> None:
-        """Take the next bytes."""
+        """Adds the next bytes."""
 
     def digest(self) -> bytes:
-        """The checksum of all bytes so far, big-endian for a CRC."""
+        """Returns the checksum of all bytes so far. A CRC is big-endian."""
 
 
 class _CrcHasher(msgspec.Struct, eq=False):
@@ -81,7 +80,7 @@ class _CrcHasher(msgspec.Struct, eq=False):
 
 
 class _XxHasher:
-    """awscrt takes nothing but ``bytes``: the copies are small enough to stay in the cache."""
+    """An xxHash hasher. awscrt accepts only ``bytes``, so data is copied in cache-sized pieces."""
 
     __slots__ = ("_hash",)
 
@@ -112,16 +111,16 @@ _NEW_HASHERS: dict[ChecksumAlgorithm, Callable[[], Hasher]] = {
 
 
 def new_hasher(algorithm: ChecksumAlgorithm) -> Hasher:
-    """A hasher that has seen nothing yet."""
+    """Creates a hasher for `algorithm`."""
     return _NEW_HASHERS[algorithm]()
 
 
 class DeclaredChecksum(msgspec.Struct, frozen=True):
-    """The checksum that a request promises for its body.
+    """The checksum that a request declares for its body.
 
     Args:
-        digest: to compare with, None while it is still to come.
-        trailer_name: the trailer that will bring it, None when a header did.
+        digest: the expected digest, or None if it will arrive in a trailer.
+        trailer_name: the trailer that carries the digest, or None if a header carried it.
     """
 
     algorithm: ChecksumAlgorithm
@@ -129,11 +128,11 @@ class DeclaredChecksum(msgspec.Struct, frozen=True):
     trailer_name: str | None = None
 
     def expected_digest(self, trailers: Mapping[str, str]) -> bytes:
-        """The promised digest, once the body and its trailers are here.
+        """Returns the declared digest. Call this after the body and its trailers have arrived.
 
         Raises:
-            BadDigest: the trailer's value can't be a digest.
-            InvalidRequest: there is no such trailer.
+            BadDigest: the trailer's value is not a valid digest.
+            InvalidRequest: the trailer is missing.
         """
         if self.digest is not None:
             return self.digest
@@ -144,15 +143,15 @@ class DeclaredChecksum(msgspec.Struct, frozen=True):
 
 
 def header_name(algorithm: ChecksumAlgorithm) -> str:
-    """The lower-case header that carries a checksum: ``x-amz-checksum-crc32`` and so on."""
+    """Returns the lowercase header name for an algorithm, such as ``x-amz-checksum-crc32``."""
     return _HEADER_OF_ALGORITHM[algorithm]
 
 
 def check_header_name(name: str) -> None:
-    """Returns if a header that begins with `HEADER_PREFIX` is one that S3 has.
+    """Checks that a header starting with `HEADER_PREFIX` is a known S3 header.
 
     Raises:
-        InvalidRequest: its value would be compared with nothing.
+        InvalidRequest: the header is unknown, so its value would not be verified.
     """
     if name not in _ALGORITHM_OF_HEADER and name[len(HEADER_PREFIX) :] not in _OTHER_HEADERS:
         raise InvalidRequest(
@@ -161,10 +160,10 @@ def check_header_name(name: str) -> None:
 
 
 def parse_digest(algorithm: ChecksumAlgorithm, value: str) -> bytes:
-    """Decode base64.
+    """Decodes a base64 digest.
 
     Raises:
-        BadDigest: it can't be a digest of ``algorithm``.
+        BadDigest: the value is not a valid digest for ``algorithm``.
     """
     try:
         digest = binascii.a2b_base64(value.encode("ascii", "replace"), strict_mode=True)
@@ -176,10 +175,10 @@ def parse_digest(algorithm: ChecksumAlgorithm, value: str) -> bytes:
 
 
 def check_digest(algorithm: ChecksumAlgorithm, expected: bytes, computed: bytes) -> None:
-    """Compare the promised checksum with the computed one.
+    """Compares the declared checksum with the computed checksum.
 
     Raises:
-        BadDigest: they differ.
+        BadDigest: the checksums differ.
     """
     if expected != computed:
         raise BadDigest(
@@ -188,10 +187,10 @@ def check_digest(algorithm: ChecksumAlgorithm, expected: bytes, computed: bytes)
 
 
 def parse_trailer_names(headers: Mapping[str, str]) -> frozenset[str]:
-    """The names in ``x-amz-trailer``, for the decoder of the body.
+    """Returns the trailer names in ``x-amz-trailer``, for the body decoder.
 
     Raises:
-        InvalidRequest: one of them isn't a checksum.
+        InvalidRequest: a name is not a checksum header.
     """
     announced = headers.get(_TRAILER)
     if announced is None:
@@ -203,11 +202,11 @@ def parse_trailer_names(headers: Mapping[str, str]) -> frozenset[str]:
 
 
 def parse_declared_checksum(headers: Mapping[str, str]) -> DeclaredChecksum | None:
-    """The checksum that a PUT, an UploadPart or a document declares; None when it declares none.
+    """Returns the checksum that a request declares for its body, or None.
 
     Raises:
-        InvalidRequest: several checksums, an unknown one, or an algorithm without its value.
-        BadDigest: a value that can't be a digest of its algorithm.
+        InvalidRequest: there are several checksums, an unknown algorithm, or a missing value.
+        BadDigest: the value is not a valid digest for its algorithm.
     """
     if headers.keys().isdisjoint(_DECLARING_HEADERS):
         return None
@@ -242,10 +241,10 @@ def _check_sdk_algorithm(headers: Mapping[str, str], declared: DeclaredChecksum 
 
 
 def parse_algorithm(text: str, name: str) -> ChecksumAlgorithm:
-    """Read the name of an algorithm, in upper or lower case.
+    """Parses an algorithm name, ignoring case.
 
     Raises:
-        InvalidRequest: there is no such algorithm.
+        InvalidRequest: the algorithm is unknown.
     """
     try:
         return ChecksumAlgorithm(text.upper())
@@ -256,10 +255,10 @@ def parse_algorithm(text: str, name: str) -> ChecksumAlgorithm:
 def parse_multipart_checksum(
     headers: Mapping[str, str],
 ) -> tuple[ChecksumAlgorithm, ChecksumType] | None:
-    """The checksum that CreateMultipartUpload asks for; None when it asks for none.
+    """Returns the checksum algorithm and type that CreateMultipartUpload requests, or None.
 
     Raises:
-        InvalidRequest: an unknown name, a type without an algorithm, or one that can't be had.
+        InvalidRequest: a name is unknown, the algorithm is missing, or the combination is invalid.
     """
     algorithm_text = headers.get("x-amz-checksum-algorithm")
     type_text = headers.get("x-amz-checksum-type")
@@ -296,12 +295,12 @@ def _checksum_type(algorithm: ChecksumAlgorithm, text: str) -> ChecksumType:
 
 
 def whole_checksum(algorithm: ChecksumAlgorithm, digest: bytes) -> Checksum:
-    """The stored form of a checksum over all bytes of an object or part."""
+    """Builds the stored form of a checksum over all bytes of an object or part."""
     return Checksum(algorithm.value, encode_digest(digest))
 
 
 def composite_checksum(algorithm: ChecksumAlgorithm, digests: Sequence[bytes]) -> Checksum:
-    """The stored form of a COMPOSITE checksum: ``base64-N`` over the digests of N parts."""
+    """Builds a COMPOSITE checksum, which is ``base64-N`` over the digests of N parts."""
     hasher = new_hasher(algorithm)
     hasher.update(b"".join(digests))
     value = f"{encode_digest(hasher.digest())}-{len(digests)}"
@@ -309,11 +308,11 @@ def composite_checksum(algorithm: ChecksumAlgorithm, digests: Sequence[bytes]) -
 
 
 def combined_checksum(algorithm: ChecksumAlgorithm, parts: Sequence[tuple[bytes, int]]) -> Checksum:
-    """The stored form of a FULL_OBJECT checksum, from those of the parts.
+    """Builds a FULL_OBJECT checksum by combining the checksums of the parts.
 
     Args:
-        algorithm: a CRC.
-        parts: digest and ``size_bytes`` of each part, in order.
+        algorithm: a CRC algorithm.
+        parts: the digest and size of each part, in order.
     """
     assert algorithm.is_crc, algorithm
     combine = _CRC_COMBINATIONS[algorithm]
@@ -324,12 +323,12 @@ def combined_checksum(algorithm: ChecksumAlgorithm, parts: Sequence[tuple[bytes,
 
 
 def encode_digest(digest: bytes) -> str:
-    """The base64 that headers and documents carry."""
+    """Encodes a digest as base64 for headers and documents."""
     return binascii.b2a_base64(digest, newline=False).decode("ascii")
 
 
 class ComputedChecksum:
-    """A checksum of bytes without a declared one."""
+    """Computes a checksum for data that has no declared checksum."""
 
     __slots__ = ("_algorithm", "_hasher")
 
@@ -343,9 +342,9 @@ class ComputedChecksum:
         return self._algorithm.value
 
     def update(self, data: bytes | bytearray | memoryview, /) -> None:
-        """Takes the next bytes."""
+        """Adds the next bytes."""
         self._hasher.update(data)
 
     def checksum(self) -> Checksum:
-        """The checksum of all bytes so far."""
+        """Returns the checksum of all bytes so far."""
         return whole_checksum(self._algorithm, self._hasher.digest())

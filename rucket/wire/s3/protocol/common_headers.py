@@ -1,7 +1,7 @@
-"""The headers of nearly every request.
+"""The headers that almost every request has.
 
-A request without others asks for nothing besides its operation: one look at them saves one for each
-thing that it could ask for. So operations read the headers listed here in any case, or never.
+A request with only these headers uses no optional feature, so a single subset test replaces a check
+for each feature. Operations must therefore read these headers either always or never.
 """
 
 from __future__ import annotations

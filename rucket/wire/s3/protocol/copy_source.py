@@ -1,9 +1,8 @@
-"""The ``x-amz-copy-source`` header: ``/bucket/key?versionId=…``, percent-encoded, or a URL in path
-style.
+"""Parses ``x-amz-copy-source``: a percent-encoded ``/bucket/key?versionId=…`` or a path-style URL.
 
-The version is split off first and the rest decoded afterwards, so that a key may hold an encoded
-question mark. As in a query, ``+`` is a space and ``%2B`` a plus: clients that encode by the rules
-of HTML forms write spaces so. Source: S3 API Reference, "CopyObject".
+The version ID is split off before decoding, so a key may contain an encoded question mark. As in a
+query, ``+`` is a space and ``%2B`` is a plus sign, because some clients use HTML form encoding.
+Source: S3 API Reference, "CopyObject".
 """
 
 from __future__ import annotations
@@ -18,12 +17,12 @@ from rucket.wire.http.percent_encoding import percent_decode
 _VERSION_PARAMETER = "?versionId="
 _ARN_PREFIX = "arn:"
 _ADDRESS = re.compile("https?://[^/]+(?=/)", re.IGNORECASE)
-"""The part in front of the path in a URL. No bucket can have such a name."""
+"""The scheme and host of a URL, which cannot be mistaken for a bucket name."""
 
 
 @dataclass(frozen=True, slots=True)
 class CopySource:
-    """The source of a copy; ``version_id`` is None for the current version."""
+    """The source of a copy. ``version_id`` is None for the current version."""
 
     bucket: str
     key: ObjectKey
@@ -31,14 +30,14 @@ class CopySource:
 
 
 def parse_copy_source(header: str) -> CopySource:
-    """Read ``x-amz-copy-source``.
+    """Parses ``x-amz-copy-source``.
 
     Args:
-        header: the value, decoded as latin-1; unencoded UTF-8 in it is taken as such.
+        header: the latin-1 header value. Unescaped UTF-8 bytes are decoded as UTF-8.
 
     Raises:
-        InvalidArgument: it doesn't name a bucket and a key.
-        KeyTooLongError: the key has more than 1,024 bytes.
+        InvalidArgument: the value lacks a bucket or a key.
+        KeyTooLongError: the key is longer than 1,024 bytes.
     """
     path, separator, raw_version_id = header.strip(" \t").partition(_VERSION_PARAMETER)
     path = _ADDRESS.sub("", path, count=1)

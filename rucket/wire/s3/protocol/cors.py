@@ -1,9 +1,9 @@
-"""CORS: the headers that allow pages of other origins in browsers.
+"""Computes the CORS headers that allow cross-origin requests from browsers.
 
-The first rule that fits origin, method and headers counts. A browser asks before it sends a request
-that could do harm (a preflight, which is never signed), and looks at the headers of every other
-answer as well, errors included. Source: S3 User Guide, "Using cross-origin resource sharing
-(CORS)"; Fetch Standard, "HTTP CORS protocol".
+The first rule that matches the origin, method and headers applies. A browser sends an unsigned
+preflight before a potentially unsafe request. It also checks the CORS headers of every other
+response, including errors. Source: S3 User Guide, "Using cross-origin resource sharing (CORS)", and
+Fetch Standard, "HTTP CORS protocol".
 """
 
 from __future__ import annotations
@@ -30,10 +30,10 @@ _REQUESTED_HEADERS = "access-control-request-headers"
 def cors_headers(
     gateway: Gateway, bucket_name: str | None, method: str, headers: Mapping[str, str]
 ) -> Headers:
-    """The CORS headers of an answer; none where no rule fits.
+    """Returns the CORS headers for a response, or an empty list if no rule matches.
 
     Args:
-        method: of the request; a preflight names another one.
+        method: the request's method. A preflight is matched by the method that it announces.
     """
     origin = headers.get("origin")
     if origin is None or bucket_name is None:

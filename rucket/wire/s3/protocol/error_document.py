@@ -1,6 +1,6 @@
-"""The one table from error to HTTP status and S3's standard message, and the document.
+"""Maps each error to its HTTP status and standard message, and renders S3 error documents.
 
-Total over every ``S3Error``: a test walks the classes. Source: S3 API Reference, "Error responses".
+A test checks that the table covers every ``S3Error``. Source: S3 API Reference, "Error responses".
 """
 
 from __future__ import annotations
@@ -204,7 +204,7 @@ _MESSAGES: dict[int, dict[type[errors.S3Error], str]] = {
         errors.SlowDown: "Please reduce your request rate.",
     },
 }
-"""By HTTP status and error: its standard message."""
+"""The standard message of each error, grouped by HTTP status."""
 
 _TABLE = {
     error: (status, message)
@@ -214,17 +214,17 @@ _TABLE = {
 
 
 def status_of(error: errors.S3Error) -> int:
-    """The HTTP status of an error."""
+    """Returns the HTTP status of an error."""
     return _TABLE[type(error)][0]
 
 
 def message_of(error: errors.S3Error) -> str:
-    """The error's own message, or else the standard one of its code."""
+    """Returns the error's own message, or the standard message for its code."""
     return error.message or _TABLE[type(error)][1]
 
 
 def marker_headers(error: errors.S3Error) -> list[tuple[str, str]]:
-    """The headers about a delete marker in place of the object."""
+    """Returns the headers that describe a delete marker found in place of the object."""
     if error.delete_marker_id is None:
         return []
     headers = [("x-amz-delete-marker", "true"), ("x-amz-version-id", error.delete_marker_id)]
@@ -236,10 +236,10 @@ def marker_headers(error: errors.S3Error) -> list[tuple[str, str]]:
 
 
 def render(error: errors.S3Error, resource: str, request_id: str, host_id: str) -> bytes:
-    """The error document; answers to HEAD go without it.
+    """Renders the error document. Responses to HEAD omit it.
 
     Args:
-        resource: the path of the request, decoded.
+        resource: the decoded path of the request.
     """
     details = "".join(f"<{name}>{escape(value)}</{name}>" for name, value in error.details.items())
     return (

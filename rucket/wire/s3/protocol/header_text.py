@@ -1,8 +1,9 @@
-"""Text beyond ASCII in headers, on which clients don't agree.
+"""Encodes and decodes non-ASCII text in headers, which clients handle inconsistently.
 
-On the way in it is UTF-8 if it can be, else latin-1, and encoded words of RFC 2047 are decoded. On
-the way out all is ASCII: Go takes a header for UTF-8, Python for latin-1, and Rust refuses anything
-else. Source: S3 User Guide, "Working with object metadata"; RFC 2047; RFC 6266 and RFC 8187.
+Incoming values are decoded as UTF-8 if possible and as latin-1 otherwise, and RFC 2047 encoded
+words are decoded. Outgoing values are always ASCII, because Go reads headers as UTF-8, Python reads
+them as latin-1, and Rust rejects non-ASCII. Source: S3 User Guide, "Working with object metadata",
+RFC 2047, RFC 6266 and RFC 8187.
 
 ::
 
@@ -34,13 +35,13 @@ _TEXT_BEYOND_ASCII = re.compile(r"[^\x00-\x7f]+(?:[ \t]+[^\x00-\x7f]+)*")
 
 
 def decode_text(value: str) -> str:
-    """The text of a header, whose bytes came as latin-1."""
+    """Decodes a header value that was received as latin-1."""
     text = _decode_bytes(value)
     return _ADJACENT_WORDS.sub(_decode_words, text) if "=?" in text else text
 
 
 def encode_text(text: str) -> str:
-    """The header that says `text`: as it is where that is ASCII and a header can hold it."""
+    """Encodes `text` as a header value. Plain ASCII that is valid in a header is unchanged."""
     is_plain = text.isascii() and (text.isprintable() or is_header_value(text))
     if is_plain and text == text.strip(" \t"):
         return text
@@ -48,9 +49,10 @@ def encode_text(text: str) -> str:
 
 
 def readable_header(name: str, value: str) -> str:
-    """A header that a client gave an object, as latin-1 shows its bytes, for all clients to read.
+    """Converts a stored latin-1 content header to a form that all clients can read.
 
-    ASCII stays as it is: browsers look for ``attachment`` in it, and caches for ``max-age``.
+    ASCII is left unchanged, because browsers look for ``attachment`` and caches look for
+    ``max-age``.
     """
     if value.isascii():
         return value
@@ -70,8 +72,8 @@ def _decode_bytes(value: str) -> str:
 
 
 def _decode_words(match: re.Match[str]) -> str:
-    """The text of words that follow one another, or themselves where they can't be decoded. Some
-    clients cut a text into words in the middle of a character.
+    """Decodes adjacent encoded words, leaving undecodable words unchanged. The words are joined
+    first, because some clients split them in the middle of a character.
     """
     decoded = []
     for charset, group in groupby(_WORD.finditer(match.group()), lambda word: word[1].lower()):
@@ -92,8 +94,8 @@ def _payload(word: re.Match[str]) -> bytes:
 
 
 def _extend_parameters(text: str) -> str:
-    """Gives each parameter with more than ASCII in it a second one, as RFC 8187 writes it, which
-    wins wherever it is understood.
+    """Adds an RFC 8187 form of each non-ASCII parameter, which clients prefer if they support
+    it.
     """
     names = {match[1].lower() for match in _PARAMETER.finditer(text)}
 
@@ -111,7 +113,9 @@ def _extend_parameters(text: str) -> str:
 
 
 def _encode_words(text: str) -> str:
-    """Encoded words, each of whole characters. Mostly ASCII text stays legible, as in S3."""
+    """Encodes text as encoded words of whole characters. As in S3, mostly ASCII text stays
+    legible.
+    """
     characters = [character.encode("utf-8", "replace") for character in text]
     if sum(map(str.isascii, text)) * 2 > len(text):
         encoded = [b"".join([_Q_ENCODED[byte] for byte in each]) for each in characters]
@@ -121,7 +125,7 @@ def _encode_words(text: str) -> str:
 
 
 def _pack(pieces: list[bytes], size_bytes_max: int) -> list[bytes]:
-    """The pieces in order, as many together as have room."""
+    """Joins consecutive pieces into groups of at most `size_bytes_max` bytes."""
     packed = [b""]
     for piece in pieces:
         if len(packed[-1]) + len(piece) > size_bytes_max:

@@ -33,10 +33,10 @@ _RESTORE_STATUS = "RestoreStatus"
 def parse_limit(
     query: QueryParameters, name: str = "max-keys", *, default: int = KEYS_MAX, at_least: int = 0
 ) -> int:
-    """How many entries the client wants, at most `default`.
+    """Returns the requested page size, capped at `default`.
 
     Raises:
-        InvalidArgument: it isn't a number from `at_least` to 2,147,483,647.
+        InvalidArgument: the value is not a number from `at_least` to 2,147,483,647.
     """
     text = query.single(name)
     if not text:
@@ -52,10 +52,10 @@ def parse_limit(
 
 
 def parse_url_encoding(query: QueryParameters) -> bool:
-    """Whether keys are to be percent-encoded in the answer.
+    """Whether keys should be percent-encoded in the response.
 
     Raises:
-        InvalidArgument: another encoding is asked for.
+        InvalidArgument: the requested encoding is not ``url``.
     """
     encoding = query.single("encoding-type")
     if not encoding:
@@ -70,7 +70,7 @@ def _invalid(name: str, value: str, message: str) -> InvalidArgument:
 
 
 def owners_of(gateway: Gateway, requester: Requester, owner_ids: set[str]) -> dict[str, str]:
-    """The display names of users, by canonical id; anonymous requesters see none."""
+    """Returns the display names of users by canonical ID. Anonymous requesters get no names."""
     if requester.is_anonymous:
         return {}
     with gateway.index.snapshot() as snapshot:
@@ -78,10 +78,10 @@ def owners_of(gateway: Gateway, requester: Requester, owner_ids: set[str]) -> di
 
 
 def wants_restores(request: S3Request) -> bool:
-    """Whether a listing is to have the restore status.
+    """Whether the listing should include the restore status.
 
     Raises:
-        InvalidArgument: another attribute is requested.
+        InvalidArgument: a different optional attribute is requested.
     """
     wanted = request.headers.get(_ATTRIBUTES)
     if wanted is None:
@@ -96,10 +96,10 @@ def wants_restores(request: S3Request) -> bool:
 def restore_elements(
     request: S3Request, gateway: Gateway, bucket_id: int, entries: Sequence[ListedObject]
 ) -> Mapping[str, str]:
-    """The elements of those objects on a page that are restored, or will be, by key.
+    """Returns the RestoreStatus elements for the restored or restoring objects on a page, by key.
 
     Raises:
-        InvalidArgument: as `wants_restores`.
+        InvalidArgument: see `wants_restores`.
     """
     if not wants_restores(request):
         return {}
@@ -114,7 +114,7 @@ def restore_elements(
 
 
 def restore_element(metadata: ObjectMetadata, now_ms: int) -> str:
-    """The element of an object; empty for one that isn't restored."""
+    """Renders an object's RestoreStatus element. Empty if no restore is active."""
     found = restoration_at(metadata, now_ms)
     if found is None:
         return ""

@@ -1,8 +1,8 @@
-"""The checksums of multipart uploads: the one stored of each part, and the object's.
+"""The checksums of the parts of a multipart upload and of the completed object.
 
-An upload that asked for no algorithm keeps CRC64NVME, whatever its parts declare: their declared
-checksums are verified and answered, and the object gets one over all its bytes. Source: S3 User
-Guide, "Checking object integrity for multipart uploads".
+An upload that requests no algorithm stores CRC64NVME, regardless of what its parts declare. The
+declared checksums are still verified and echoed, and the object gets a full-object checksum.
+Source: S3 User Guide, "Checking object integrity for multipart uploads".
 """
 
 from __future__ import annotations
@@ -31,17 +31,17 @@ _OBJECT_SIZE = "x-amz-mp-object-size"
 
 
 def kept_algorithm(upload: MultipartUpload) -> ChecksumAlgorithm:
-    """The algorithm of the checksums that are kept of an upload's parts."""
+    """Returns the algorithm of the checksums that are stored for an upload's parts."""
     if not upload.checksum_algorithm:
         return DEFAULT_ALGORITHM
     return ChecksumAlgorithm(upload.checksum_algorithm)
 
 
 class CompletionHeaders:
-    """The object's checksum in the headers of a CompleteMultipartUpload request.
+    """The object size and checksum that a CompleteMultipartUpload request declares.
 
     Raises:
-        BadDigest: a checksum can't be one of its algorithm.
+        BadDigest: a checksum is not a valid digest for its algorithm.
     """
 
     def __init__(self, headers: Mapping[str, str]) -> None:
@@ -53,11 +53,11 @@ class CompletionHeaders:
             parse_digest(algorithm, value.partition("-")[0])
 
     def __call__(self, upload: MultipartUpload, parts: CompletedParts) -> Checksum | None:
-        """The checksum of the object.
+        """Computes the object's checksum and compares it with the declared values.
 
         Raises:
-            InvalidRequest: the size, the algorithm or the type is another one.
-            BadDigest: the checksum is another one.
+            InvalidRequest: the size, algorithm or checksum type does not match.
+            BadDigest: the checksum does not match.
         """
         if self._size_bytes is not None and self._size_bytes != parts.size_bytes:
             raise InvalidRequest(
@@ -80,7 +80,7 @@ class CompletionHeaders:
             if name != f"{HEADER_PREFIX}{checksum.algorithm.lower()}":
                 declared = name.removeprefix(HEADER_PREFIX)
                 raise mismatch(checksum.algorithm, declared)
-            # Of a composite checksum some clients leave out how many parts there are.
+            # Some clients omit the part count from a composite checksum.
             if value not in (checksum.value, checksum.value.partition("-")[0]):
                 raise BadDigest(
                     f"The {checksum.algorithm} you specified did not match the calculated checksum."
@@ -101,7 +101,7 @@ def _checksum(
 
 
 def mismatch(expected: str, actual: str) -> InvalidRequest:
-    """The error for a checksum of another algorithm than the upload's."""
+    """Builds the error for a checksum whose algorithm differs from the upload's."""
     return InvalidRequest(
         f"Checksum Type mismatch occurred, expected checksum Type: {expected.lower()}, "
         f"actual checksum Type: {actual.lower()}"

@@ -1,8 +1,7 @@
-"""One S3 operation as the wire layer sees it: a request with its target resolved and its signature
-verified goes in, a response comes out.
+"""The interface of an S3 operation, which maps a resolved and authenticated request to a response.
 
-Operations are async functions in `rucket.wire.s3.operations`. They raise `S3Error` for a client's
-mistake; the application renders that as an error document.
+Operations are async functions in `rucket.wire.s3.operations`. They raise `S3Error` for a client
+error, and the application renders it as an error document.
 """
 
 from __future__ import annotations
@@ -27,62 +26,63 @@ if TYPE_CHECKING:
 
 
 class Body(Protocol):
-    """The payload of a request: framing removed, read once, never held whole."""
+    """The payload of a request, without framing. It is streamed and can be read only once."""
 
     size_bytes: int | None
-    """How long it will be, where the client said so."""
+    """The declared length, or None if it is unknown."""
 
     memory: UploadMemory
-    """Counts the parts of it that are held in memory."""
+    """The budget for the parts of the body that are held in memory."""
 
     declared_checksum: DeclaredChecksum | None
-    """The client's ``x-amz-checksum-…``; `verify` compares it."""
+    """The client's ``x-amz-checksum-…`` value, which `verify` checks."""
 
     async def read(self) -> bytes | bytearray | memoryview:
-        """The next piece, empty at the end, and the caller's from now on. The first call makes the
-        server answer ``100 Continue``, so authorise before.
+        """Returns the next piece, which the caller then owns, or empty bytes at the end.
+
+        The first call sends ``100 Continue``, so authorize the request first.
 
         Raises:
-            S3Error: the body broke off, was too long, came too slowly, or a chunk's signature or
-                framing is wrong.
+            S3Error: the body is incomplete, too long or too slow, or a chunk's signature or framing
+                is invalid.
         """
         ...
 
     md5: Hasher | None
-    """The one of `hashers` that computes an MD5, if the client has sent one."""
+    """The MD5 hasher in `hashers`, if the client sent an MD5."""
 
     def hashers(self) -> list[Hasher]:
-        """The hashers to feed with every byte of the payload, in order, for `verify`."""
+        """Returns the hashers that must be fed the whole payload, in order, before `verify`."""
         ...
 
     def hasher_of(self, algorithm: ChecksumAlgorithm) -> Hasher | None:
-        """The one of `hashers` that computes this checksum, if one does: so it is computed only
-        once.
+        """Returns the hasher in `hashers` for `algorithm`, if any, so that it is not computed
+        twice.
         """
         ...
 
     def verify(self) -> None:
-        """Compares digests once the body has been read to its end and the hashers fed: the
-        payload's SHA-256, Content-MD5, x-amz-checksum-* as header or trailer. Nothing may be
-        committed before.
+        """Checks the payload's SHA-256, Content-MD5 and x-amz-checksum-* header or trailer.
+
+        Call this after the whole body has been read and hashed, and before committing anything.
 
         Raises:
-            XAmzContentSHA256Mismatch, BadDigest: they differ.
+            XAmzContentSHA256Mismatch, BadDigest: a digest does not match.
         """
         ...
 
 
 class S3Request(msgspec.Struct, frozen=True):
-    """A request whose sender is known. A Struct, because one is made for every request.
+    """An authenticated request. A Struct, because it is allocated for every request.
 
     Attributes:
-        headers: lower-case names; repeated headers joined with ``,``.
-        requester: its signer; the anonymous requester if it isn't signed.
-        raw_path: as it came, percent-encoded, for error documents.
-        scheme: ``http`` or ``https``, as the client's connection to us has it.
+        headers: the headers by lowercase name. Repeated headers are joined with ``,``.
+        requester: the signer, or the anonymous requester for an unsigned request.
+        raw_path: the percent-encoded path, for error documents.
+        scheme: ``http`` or ``https``, according to the connection to this server.
         remote: the client's address and port.
-        tls_version: as ``TLSv1.3``; empty without TLS.
-        source_arn, source_account_id: of the resource for which S3 itself makes the request.
+        tls_version: the TLS version, such as ``TLSv1.3``. Empty without TLS.
+        source_arn, source_account_id: the resource on whose behalf S3 itself makes the request.
     """
 
     method: str
@@ -104,15 +104,15 @@ class S3Request(msgspec.Struct, frozen=True):
 
 
 class S3Response(msgspec.Struct):
-    """A response.
+    """The response of an operation.
 
     Attributes:
-        headers: in order; the application adds the request id, the date and, for a body of
-            bytes, its Content-Length.
-        body: all of it, or an iterator whose Content-Length the operation has put in `headers`.
+        headers: the headers in order. The application adds the request ID, the date and, for a
+            bytes body, the Content-Length.
+        body: the whole body or an iterator. For an iterator, the operation must set Content-Length.
             The iterator is always closed (``aclose``).
         deleted: see `RequestReport.deleted`.
-        requester_id, key: of an upload by a form, which only its body names.
+        requester_id, key: the requester and key of a form upload, which only the body contains.
     """
 
     status: int = 200
@@ -124,7 +124,7 @@ class S3Response(msgspec.Struct):
 
 
 def xml_response(document: bytes, headers: Iterable[tuple[str, str]] = ()) -> S3Response:
-    """The answer that is an XML document."""
+    """Builds a response with an XML body."""
     return S3Response(headers=[("content-type", "application/xml"), *headers], body=document)
 
 
@@ -133,13 +133,13 @@ Operation = Callable[["S3Request", "Gateway"], Awaitable[S3Response]]
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """An operation.
+    """An operation and its properties.
 
     Attributes:
-        name: S3's, for logs and metrics.
-        checksum_covers_body: whether `x-amz-checksum-*` is about the request's body, and not about
-            an object that the request names.
-        may_take_long: whether clients are told meanwhile that they are still to be answered
+        name: the S3 operation name, for logs and metrics.
+        checksum_covers_body: whether `x-amz-checksum-*` describes the request body instead of the
+            object.
+        may_take_long: whether keepalive whitespace is sent while the operation runs
             (`rucket.wire.s3.slow_responses`).
     """
 

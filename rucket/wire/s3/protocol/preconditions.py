@@ -1,4 +1,4 @@
-"""Conditional requests: whether a GET, HEAD or copy goes on.
+"""Evaluates the preconditions of a GET, HEAD or copy.
 
 ::
 
@@ -8,11 +8,12 @@
     else If-Modified-Since, unchanged since ──> NOT_MODIFIED (a copy: FAILED)
     otherwise ──> PROCEED
 
-Times are compared in whole seconds, as ``Last-Modified`` is sent. An unreadable date is no
-condition, and neither is one ``modified since`` that is still to come: the client's clock is wrong.
-S3's clients also send entity tags without quotes: they count as quoted. Conditions of a
-PUT are only read here; ``rucket.state`` decides them in log order. Source: RFC 9110 §13, S3 API
-Reference, "GetObject" and "CopyObject".
+Times are compared in whole seconds, like ``Last-Modified``. An unparsable date is ignored. A future
+If-Modified-Since date is also ignored, because the client's clock must be wrong. Unquoted ETags are
+accepted, because S3 clients send them.
+
+The conditions of a PUT are only parsed here. ``rucket.state`` evaluates them in log order. Source:
+RFC 9110 §13, and S3 API Reference, "GetObject" and "CopyObject".
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ _CONDITIONS = {
 
 
 class Verdict(Enum):
-    """The verdict on a conditional request."""
+    """The result of evaluating a request's preconditions."""
 
     PROCEED = "proceed"
     NOT_MODIFIED = "not modified"
@@ -49,9 +50,9 @@ class EntityTagList:
     """The value of ``If-Match`` or ``If-None-Match``.
 
     Args:
-        is_any: ``*``, which any existing object matches.
-        strong: opaque tags without their quotes.
-        weak: those written ``W/"…"``; only ``If-None-Match`` looks at them.
+        is_any: whether the value is ``*``, which matches any existing object.
+        strong: the strong ETags, without quotes.
+        weak: the weak ETags (``W/"…"``), which only ``If-None-Match`` uses.
     """
 
     is_any: bool
@@ -59,17 +60,17 @@ class EntityTagList:
     weak: frozenset[str] = frozenset()
 
     def matches_strongly(self, etag: str) -> bool:
-        """Whether an existing object's ``etag`` (without quotes) is listed, weak ones aside."""
+        """Whether an existing object's unquoted ``etag`` matches, ignoring weak ETags."""
         return self.is_any or etag in self.strong
 
     def matches_weakly(self, etag: str) -> bool:
-        """Whether an existing object's ``etag`` (without quotes) is listed at all."""
+        """Whether an existing object's unquoted ``etag`` matches, including weak ETags."""
         return self.is_any or etag in self.strong or etag in self.weak
 
 
 @dataclass(frozen=True, slots=True)
 class Preconditions:
-    """The conditions of one request; None where there is none. Times in milliseconds."""
+    """The preconditions of a request. Absent conditions are None, and times are in milliseconds."""
 
     if_match: EntityTagList | None = None
     if_none_match: EntityTagList | None = None
@@ -77,31 +78,33 @@ class Preconditions:
     if_unmodified_since_ms: int | None = None
 
     def evaluate(self, etag: str, last_modified_ms: int) -> Verdict:
-        """Judge a GET or HEAD of an existing object."""
+        """Evaluates the conditions for a GET or HEAD of an existing object."""
         if not self._is_expected(etag, last_modified_ms):
             return Verdict.FAILED
         return Verdict.PROCEED if self._is_wanted(etag, last_modified_ms) else Verdict.NOT_MODIFIED
 
     def evaluate_copy(self, etag: str, last_modified_ms: int) -> Verdict:
-        """Judge a copy from an existing object: PROCEED or FAILED."""
+        """Evaluates the conditions for a copy source. The result is PROCEED or FAILED."""
         verdict = self.evaluate(etag, last_modified_ms)
         return Verdict.FAILED if verdict is Verdict.NOT_MODIFIED else verdict
 
     def failed_condition(self, etag: str, last_modified_ms: int) -> str:
-        """The name in errors of the condition that fails; one of them does."""
+        """Returns the name of the failed condition for an error document. A condition must have
+        failed.
+        """
         if not self._is_expected(etag, last_modified_ms):
             return "If-Match" if self.if_match is not None else "If-Unmodified-Since"
         return "If-None-Match" if self.if_none_match is not None else "If-Modified-Since"
 
     def _is_expected(self, etag: str, last_modified_ms: int) -> bool:
-        """The object is still the one the client means."""
+        """Evaluates If-Match or If-Unmodified-Since."""
         if self.if_match is not None:
             return self.if_match.matches_strongly(etag)
         since_ms = self.if_unmodified_since_ms
         return since_ms is None or last_modified_ms // _SECOND_MS <= since_ms // _SECOND_MS
 
     def _is_wanted(self, etag: str, last_modified_ms: int) -> bool:
-        """The object isn't one the client has already."""
+        """Evaluates If-None-Match or If-Modified-Since."""
         if self.if_none_match is not None:
             return not self.if_none_match.matches_weakly(etag)
         since_ms = self.if_modified_since_ms
@@ -112,8 +115,8 @@ UNCONDITIONAL = Preconditions()
 
 
 def parse_preconditions(headers: Mapping[str, str], now_ms: int, prefix: str = "") -> Preconditions:
-    """The conditions on the object that a request names, or with a prefix on a source of it;
-    ``UNCONDITIONAL`` when there are none.
+    """Parses the conditions on the request's object or, with `prefix`, on its source object.
+    Returns ``UNCONDITIONAL`` if there are no conditions.
     """
     if _CONDITIONS[prefix].isdisjoint(headers):
         return UNCONDITIONAL
@@ -134,7 +137,7 @@ def parse_preconditions(headers: Mapping[str, str], now_ms: int, prefix: str = "
 
 
 def parse_entity_tags(text: str) -> EntityTagList:
-    """Read a list of entity tags, leniently: an unquoted one ends at a comma."""
+    """Parses a list of ETags leniently. An unquoted ETag ends at a comma."""
     if text.strip(" \t") == "*":
         return EntityTagList(is_any=True, strong=frozenset())
     strong: list[str] = []
@@ -153,7 +156,7 @@ def parse_entity_tags(text: str) -> EntityTagList:
 
 
 def _entity_tag(text: str, position: int) -> tuple[str, int]:
-    """The tag that begins at ``position``, without quotes, and where to read on."""
+    """Returns the unquoted ETag at ``position`` and the position after it."""
     if text.startswith('"', position):
         closing = text.find('"', position + 1)
         if closing >= 0:

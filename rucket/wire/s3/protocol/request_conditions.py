@@ -1,5 +1,7 @@
-"""The values of a request for the conditions of bucket policies. Source: IAM User Guide, "AWS
-global condition context keys"; Service Authorization Reference, "Condition keys for Amazon S3".
+"""Provides the values of policy condition keys for a request.
+
+Source: IAM User Guide, "AWS global condition context keys", and Service Authorization Reference,
+"Condition keys for Amazon S3".
 """
 
 from __future__ import annotations
@@ -32,11 +34,12 @@ _DAY_MS = 24 * 60 * 60 * _SECOND_MS
 
 
 class RequestConditions(msgspec.Struct, frozen=True, eq=False):
-    """The `Known` of a request. A Struct, because one is made for every request.
+    """Implements `Known` for a request. A Struct, because it is allocated for every request.
 
     Attributes:
-        prefix: of a listing that would show the object, where the request isn't one.
-        version_id, etag: of another object than the request's own.
+        prefix: for a request that is not a listing, the prefix of a listing that would include the
+            object.
+        version_id, etag: the values for an object other than the request's own target.
     """
 
     request: S3Request
@@ -45,7 +48,7 @@ class RequestConditions(msgspec.Struct, frozen=True, eq=False):
     etag: str | None = None
 
     def values(self, key: str) -> Sequence[str] | None:
-        """The values of a condition key; None where the request has none."""
+        """Returns the values of a condition key, or None if the key is absent from the request."""
         request, name = self.request, key.lower()
         if name.startswith(_REQUEST_TAG):
             value = _tags(request).get(key[len(_REQUEST_TAG) :])
@@ -78,14 +81,14 @@ def access_of(
     version_id: str | None = None,
     etag: str | None = None,
 ) -> Access:
-    """The access that a request needs.
+    """Describes the access that a request needs.
 
     Args:
-        action: as policies name it.
-        key: of another object than the request's own.
-        prefix: of a listing that would show the object.
-        version_id: of that object, where the request names one.
-        etag: that the object has to have.
+        action: the policy action.
+        key: the object key, if it differs from the request's key.
+        prefix: the prefix of a listing that would include the object.
+        version_id: the version of that object, if the request specifies it.
+        etag: the ETag that the object is required to have.
     """
     about = request.key if key is None else key
     known = RequestConditions(request, prefix, version_id, etag)
@@ -93,8 +96,10 @@ def access_of(
 
 
 def _principal_arns(requester: Requester) -> Sequence[str] | None:
-    """The ARNs of a requester. The root of an account has two: that of GetCallerIdentity, and the
-    one in policies; a policy that allows only the root may use either.
+    """Returns the ARNs of a requester.
+
+    An account root has both its GetCallerIdentity ARN and its policy ARN, and a policy may use
+    either.
     """
     if requester.is_anonymous or requester.service:
         return None
@@ -110,7 +115,7 @@ def _principal_type(requester: Requester) -> str:
 
 
 def _tags(request: S3Request) -> dict[str, str]:
-    """The tags that a request gives to its object, as far as they are in its headers."""
+    """Returns the tags in the request's ``x-amz-tagging`` header."""
     return dict(parse_qsl(request.headers.get("x-amz-tagging", ""), keep_blank_values=True))
 
 
@@ -123,7 +128,7 @@ def _copy_source(request: S3Request) -> str | None:
 
 
 def _claim(request: S3Request) -> str:
-    """The text that names the kind of signature; forms have fields as headers."""
+    """Returns the string that identifies the signature version. Form fields count as headers."""
     headers, query = request.headers, request.query
     if "authorization" in headers:
         return headers["authorization"]
@@ -137,7 +142,7 @@ def _signature_version(request: S3Request) -> str | None:
 
 
 def _signature_age(request: S3Request) -> str | None:
-    """Milliseconds; signatures of version 2 don't say when they were made."""
+    """Returns the signature's age in milliseconds. Version 2 signatures have no signing time."""
     if request.requester.is_anonymous or not _claim(request).startswith("AWS4"):
         return None
     text = request.query.get("X-Amz-Date") or request.headers.get("x-amz-date", "")
@@ -155,14 +160,14 @@ def _auth_type(request: S3Request) -> str | None:
 
 
 def _retention_days(request: S3Request) -> str | None:
-    """The retention of the new object in days."""
+    """Returns the new object's remaining retention in days."""
     until_ms = parse_iso8601(request.headers.get(_RETAIN_UNTIL, ""))
     return None if until_ms is None else str(-(-(until_ms - request.received_ms) // _DAY_MS))
 
 
 def _creates_object(request: S3Request) -> str | None:
-    """Whether the request makes an object: parts are none, nor is an upload that begins. None where
-    it writes no bytes, but tags and the like.
+    """Returns whether the request creates an object. Creating an upload or a part does not. Returns
+    None for requests that write no object data, such as tagging.
     """
     query = request.query
     if request.key is None or request.method not in _WRITING or not _BESIDES.isdisjoint(query):

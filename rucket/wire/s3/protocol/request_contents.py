@@ -1,19 +1,18 @@
-"""Checks of the body of a request that writes bytes, by operation. They come once its sender is
-authorised, and before the body is read.
+"""Checks the body headers of write requests, after authorization and before the body is read.
 
 ::
 
                      body     without a length   undeclared framing   without a checksum
-    PutObject        object   411                400                  400 where it is locked
-    UploadPart       part     411                400                  400 where it is locked, or
-                                                                      the upload's is COMPOSITE
+    PutObject        object   411                400                  400 if locked
+    UploadPart       part     411                400                  400 if locked or COMPOSITE
     CopyObject       400
     UploadPartCopy   400
     RenameObject     400
 
-A checksum of another algorithm than the upload's is refused as well. All of these would store other
-bytes than the client means, or bytes that can't be verified. Source: S3 API Reference, PutObject,
-UploadPart; S3 User Guide, "Checking object integrity for multipart uploads".
+A part checksum with a different algorithm from the upload's is also rejected. Each of these
+requests would store bytes that the client did not intend or that cannot be verified. Source: S3 API
+Reference, PutObject and UploadPart, and S3 User Guide, "Checking object integrity for multipart
+uploads".
 """
 
 from __future__ import annotations
@@ -47,18 +46,18 @@ async def check_contents(
     is_locked: bool = False,
     upload: MultipartUpload | None = None,
 ) -> None:
-    """Returns if a request meets the requirements of its operation.
+    """Checks that a request's body meets the requirements of its operation.
 
     Args:
-        request: with an authorised sender.
-        operation: one of the table above.
+        request: an authorized request.
+        operation: an operation from the table in the module docstring.
         is_locked: whether the new object has a retention or a legal hold.
 
     Raises:
-        MissingContentLength: the length of the body isn't known, or whether there is one.
-        InvalidArgument: it has a framing that would become part of the object.
-        InvalidRequest: there is a body where none belongs, or no checksum where one does, or one of
-            another algorithm than the upload's.
+        MissingContentLength: the request has neither a length nor chunked encoding.
+        InvalidArgument: undeclared framing would become part of the object.
+        InvalidRequest: the body is not allowed, or the checksum is missing or uses the wrong
+            algorithm.
     """
     if operation not in _WRITING:
         body = request.body
@@ -70,8 +69,8 @@ async def check_contents(
         return
     headers = request.headers
     if "content-length" not in headers and "transfer-encoding" not in headers:
-        # RFC 9112 §6.3 takes such a request for one without a body: where a client or a proxy has
-        # lost the header, that would empty the object.
+        # RFC 9112 §6.3 treats this as an empty body. If a client or proxy dropped the header, that
+        # would replace the object with an empty object.
         raise MissingContentLength
     if "content-encoding" in headers and is_aws_chunked(headers):
         _check_framing(headers)
@@ -89,8 +88,8 @@ async def check_contents(
 
 
 def _check_framing(headers: Mapping[str, str]) -> None:
-    """Returns if a body that says it is ``aws-chunked`` is that by its signature as well, or is the
-    object's own encoding: some clients say it of plain bodies.
+    """Checks that a body labeled ``aws-chunked`` is either declared as chunked in its signature or
+    is really a plain body. Some clients put this label on plain bodies.
     """
     declared = headers.get(_PAYLOAD)
     kind = None if declared is None else parse_payload_hash(declared).kind

@@ -1,4 +1,4 @@
-"""The reports of requests, for the access log, metrics and the error log."""
+"""Request reports for the access log, the metrics and the error log."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ if TYPE_CHECKING:
 _logger = logging.getLogger("rucket.wire")
 
 WEBSITE_OPERATION = "Website"
-"""The operation of all answers of a website; S3 has no name for it."""
+"""The operation name for all website requests, for which S3 has no name."""
 
 
 class DeletedKey(msgspec.Struct, frozen=True):
-    """One of the objects that a request to delete many was about.
+    """The result for an object in a DeleteObjects request.
 
     Attributes:
         version_id: empty for the current version.
-        status: the one that deleting it alone would have had.
-        error_code: S3's, empty if it is gone.
+        status: the status that a single DeleteObject would have returned.
+        error_code: the S3 error code, or empty on success.
     """
 
     key: str
@@ -32,26 +32,26 @@ class DeletedKey(msgspec.Struct, frozen=True):
 
 
 class RequestReport(msgspec.Struct, frozen=True):
-    """A request that is over. A Struct, because one is made for every request.
+    """A finished request. A Struct, because it is allocated for every request.
 
     Attributes:
         remote: the client's address.
-        access_key_id: empty for anonymous requests, and where the signature was wrong.
-        operation: S3's name of it (``PutObject``); ``Unknown`` where it didn't come to that.
-        target: path and query as they came.
-        error_code: S3's, empty if all went well; ``ClientDisconnected`` where the client left
-            before it had the whole answer.
-        request_bytes: of the body, framing included.
-        response_bytes: of the body.
-        turnaround_s: until the answer began.
-        bucket: that it is about, whether or not there is one; empty for none.
-        requester_id: canonical id of the sender, or ARN of one below an account; empty where
-            `access_key_id` is.
-        headers: of the request, by lower-case name.
-        cipher_suite, tls_version: of the connection; empty without TLS.
-        form_key: of the object that was uploaded by a form.
-        deleted: the objects of a request to delete many, where the bucket's access is logged.
-        trace_id: of the trace that it belongs to, in hexadecimal; empty where it isn't traced.
+        access_key_id: empty for anonymous requests and invalid signatures.
+        operation: the S3 operation name (``PutObject``), or ``Unknown`` if it was never routed.
+        target: the raw path and query.
+        error_code: the S3 error code, or empty on success. ``ClientDisconnected`` means that the
+            client disconnected before the response was complete.
+        request_bytes: the size of the request body, including framing.
+        response_bytes: the size of the response body.
+        turnaround_s: the time until the response started.
+        bucket: the requested bucket, whether or not it exists. Empty for other requests.
+        requester_id: the requester's canonical ID, or the ARN of an IAM user. Empty whenever
+            `access_key_id` is empty.
+        headers: the request headers, by lowercase name.
+        cipher_suite, tls_version: the connection's TLS parameters. Empty without TLS.
+        form_key: the object key of a form upload.
+        deleted: the objects of a DeleteObjects request, if the bucket has access logging.
+        trace_id: the hexadecimal trace ID. Empty if the request is not traced.
     """
 
     finished_ms: int
@@ -79,19 +79,19 @@ class RequestReport(msgspec.Struct, frozen=True):
 
 
 class RequestObserver(Protocol):
-    """Hears of requests. Its calls must neither block nor raise."""
+    """Receives request reports. The methods must not block or raise."""
 
     def finished(self, report: RequestReport) -> None:
-        """A request is over."""
+        """Reports a finished request."""
         ...
 
     def crashed(self, request_id: str, operation: str, error: Exception) -> None:
-        """An operation raised an unexpected exception; the client was told InternalError."""
+        """Reports an unexpected exception, for which the client received InternalError."""
         ...
 
 
 class QuietObserver:
-    """Keeps no record, but lets no crash go unlogged."""
+    """An observer that logs only crashes."""
 
     def finished(self, report: RequestReport) -> None:
         """Does nothing."""

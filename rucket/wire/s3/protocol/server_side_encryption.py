@@ -1,14 +1,14 @@
-"""The headers of server-side encryption, in requests and answers.
+"""Parses and renders the server-side encryption headers.
 
 ::
 
-    x-amz-server-side-encryption: AES256      SSE-S3: under the server's master key
-    x-amz-server-side-encryption: aws:kms     SSE-KMS: under a key that a key service has sealed
-    x-amz-server-side-encryption-customer-…   SSE-C: under a key that comes with every request
-    none of them                              the default of the bucket, or else of the server
+    x-amz-server-side-encryption: AES256      SSE-S3: the server's master key
+    x-amz-server-side-encryption: aws:kms     SSE-KMS: a key that the KMS protects
+    x-amz-server-side-encryption-customer-…   SSE-C: a key that is sent with every request
+    no header                                 the bucket's default, or else the server's
 
-Source: S3 User Guide, "Protecting data with server-side encryption"; S3 API Reference, PutObject,
-CopyObject, CreateMultipartUpload, PutBucketEncryption.
+Source: S3 User Guide, "Protecting data with server-side encryption", and S3 API Reference,
+PutObject, CopyObject, CreateMultipartUpload, PutBucketEncryption.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ BLOCKABLE: Final = frozenset({_CUSTOMER_KEYS, "NONE"})
 """The kinds of encryption that a bucket can block."""
 
 BUCKET_CONFIGURATION: Final = "encryption"
-"""Name of a bucket's own document: the encryption of objects whose requests ask for none."""
+"""The name of the bucket configuration that sets the default encryption."""
 
 CUSTOMER_PREFIX: Final = "x-amz-server-side-encryption-customer-"
 COPY_SOURCE_PREFIX: Final = "x-amz-copy-source-server-side-encryption-customer-"
@@ -76,7 +76,7 @@ Headers = list[tuple[str, str]]
 
 
 class _Method(NamedTuple):
-    """How an object is to be encrypted; an empty algorithm for not at all."""
+    """The encryption settings for an object. An empty algorithm means no encryption."""
 
     algorithm: str = ""
     kms_key_id: str = ""
@@ -85,13 +85,15 @@ class _Method(NamedTuple):
 
 
 def check_encryption_header(method: str, operation: str, value: str) -> None:
-    """Returns if an operation may be asked how to encrypt. Whether there is such a way is said by
-    `encryption_of_write`: a policy that denies others comes first.
+    """Checks that an operation accepts the encryption header.
+
+    For writes, `encryption_of_write` validates the value later, so that a policy denial comes
+    first.
 
     Raises:
-        OperationNotImplemented: S3 has this kind, this server doesn't.
-        InvalidArgument: there is no such kind, or the operation doesn't choose it.
-        InvalidRequest: a question about how to encrypt, where something is read.
+        OperationNotImplemented: S3 supports the method, but Rucket does not.
+        InvalidArgument: the method is unknown, or the operation does not choose the encryption.
+        InvalidRequest: the header was sent with a read.
     """
     if method in _READING:
         raise InvalidRequest("The encryption parameters are not applicable to this object.")
@@ -108,13 +110,13 @@ def _check_algorithm(value: str) -> None:
 
 
 def check_bucket_method(gateway: Gateway, algorithm: str, kms_key_id: str | None) -> None:
-    """Returns if a bucket can have its objects encrypted so.
+    """Validates a bucket's default encryption method.
 
     Raises:
-        OperationNotImplemented: S3 has this kind, this server doesn't.
-        MalformedXML: there is no such kind.
-        InvalidArgument: a key that the kind doesn't have.
-        KMSNotFoundException: there is no such key.
+        OperationNotImplemented: S3 supports the method, but this server does not.
+        MalformedXML: the method is unknown.
+        InvalidArgument: a KMS key was given for a method other than SSE-KMS.
+        KMSNotFoundException: the KMS key does not exist.
     """
     if algorithm in _UNKNOWN_HERE:
         raise OperationNotImplemented(f"Encryption by {algorithm} isn't implemented.")
@@ -132,15 +134,15 @@ def check_bucket_method(gateway: Gateway, algorithm: str, kms_key_id: str | None
 async def encryption_of_write(
     request: S3Request, gateway: Gateway, bucket: BucketInfo
 ) -> ObjectEncryption:
-    """How a write to a bucket encrypts: as the request, the bucket or the server asks for. It can
-    read objects whose keys the request brings.
+    """Returns the encryption for a write, as chosen by the request, the bucket or the server.
+
+    The result can also decrypt objects with any SSE-C keys in the request.
 
     Raises:
-        AccessDenied: the bucket takes no objects under customers' keys.
-        InvalidArgument, InvalidRequest: headers that contradict each other, or keys that aren't
-        any.
-        OperationNotImplemented: no master key, or no key service, is configured.
-        KMSNotFoundException: there is no such key.
+        AccessDenied: the bucket blocks SSE-C.
+        InvalidArgument, InvalidRequest: the headers conflict, or a key is invalid.
+        OperationNotImplemented: the required master key or KMS is not configured.
+        KMSNotFoundException: the KMS key does not exist.
     """
     headers, document = request.headers, bucket.configurations.get(BUCKET_CONFIGURATION)
     if document is None and headers.keys() <= ORDINARY_HEADERS:
@@ -181,10 +183,10 @@ async def encryption_of_write(
 
 
 def encryption_of_read(request: S3Request, gateway: Gateway) -> ObjectEncryption:
-    """The server's encryption, which can also read objects encrypted under the keys of a request.
+    """Returns the server's encryption, extended with any SSE-C keys in the request.
 
     Raises:
-        InvalidArgument, InvalidRequest: a key that isn't one, or that came in the clear.
+        InvalidArgument, InvalidRequest: a key is invalid or was sent without TLS.
     """
     if _ALL_CUSTOMER_HEADERS.isdisjoint(request.headers):
         return gateway.encryption
@@ -197,7 +199,7 @@ def encryption_of_read(request: S3Request, gateway: Gateway) -> ObjectEncryption
 
 
 def says_encryption(headers: Mapping[str, str]) -> bool:
-    """Whether a request says how to encrypt, or how something was encrypted that it copies."""
+    """Whether a request has encryption headers for its target or its copy source."""
     return HEADER in headers or not _ALL_CUSTOMER_HEADERS.isdisjoint(headers)
 
 
@@ -207,17 +209,16 @@ def check_customer_key(
     record: bytes | None,
     prefix: str = CUSTOMER_PREFIX,
 ) -> None:
-    """Returns if a request that reads, or adds to, something with this encryption record has
-    brought the key that it takes, and none otherwise.
+    """Checks that a request has the right SSE-C key if the object needs it, and no key otherwise.
 
     Args:
-        settings: whether keys may come in the clear.
-        record: of the object or upload; None where that isn't encrypted.
-        prefix: of the headers that have the key.
+        settings: determines whether keys may be sent without TLS.
+        record: the encryption record of the object or upload, or None if it is not encrypted.
+        prefix: the prefix of the headers that carry the key.
 
     Raises:
-        InvalidRequest, InvalidArgument: it hasn't.
-        AccessDenied: it wants to read, and has brought another key.
+        InvalidRequest, InvalidArgument: the key is missing, invalid or unexpected.
+        AccessDenied: a read supplied the wrong key.
     """
     is_read = request.method in _READING
     digest = f"{prefix}key-md5"
@@ -245,8 +246,8 @@ def check_customer_key(
 def encryption_headers(
     record: bytes | None, request: S3Request, settings: ServiceSettings
 ) -> Headers:
-    """The headers of an answer about an encryption record. Keys of a key service have ARNs there,
-    however clients name them: tools compare these.
+    """Returns the response headers for an encryption record. KMS keys are always reported as ARNs,
+    because tools compare them in that form.
     """
     if record is None:
         return []
@@ -258,7 +259,7 @@ def encryption_headers(
 
 
 def described_encryption(record: bytes | None, request: S3Request) -> Headers:
-    """The headers by which a request asks for the encryption of this record."""
+    """Returns the request headers that would ask for this record's encryption."""
     if record is None:
         return []
     found = decode_encryption_record(record)
@@ -298,7 +299,7 @@ def _bucket_method(document: bytes) -> _Method:
 
 
 def _kms_key(gateway: Gateway, key_id: str) -> str:
-    """The name of a key that there is."""
+    """Resolves a key ID or ARN to the name of an existing KMS key."""
     service = gateway.encryption.key_service
     if service is None:
         raise OperationNotImplemented(
@@ -315,8 +316,8 @@ def _is_arn(key_id: str) -> bool:
 
 
 def _arn_of(key_id: str, settings: ServiceSettings) -> str:
-    """The ARN of a key. The key service is the server's own, so that its keys are in the account of
-    its root user.
+    """Returns the ARN of a KMS key. The keys belong to the server, so the ARN uses the root user's
+    account.
     """
     if _is_arn(key_id):
         return key_id
@@ -325,7 +326,7 @@ def _arn_of(key_id: str, settings: ServiceSettings) -> str:
 
 
 def _context(headers: Mapping[str, str]) -> bytes:
-    """The encryption context: a JSON object of texts, in base64."""
+    """Parses the encryption context, which is a base64-encoded JSON object of strings."""
     text = headers.get(_KMS_CONTEXT)
     if text is None:
         return b""
@@ -344,7 +345,7 @@ def _context(headers: Mapping[str, str]) -> bytes:
 
 
 def _customer_key(request: S3Request, settings: ServiceSettings, prefix: str) -> MasterKey | None:
-    """The key in the headers that begin so; all three, or none."""
+    """Parses the SSE-C key in the headers with `prefix`. All three headers or none must be set."""
     headers = request.headers
     if _CUSTOMER_HEADERS[prefix].isdisjoint(headers):
         return None

@@ -1,11 +1,12 @@
-"""Headers that ask for features missing here: refused, never ignored.
+"""Rejects headers that request unsupported features, instead of ignoring them.
 
-A client that asks for encryption, a lock or a grant and gets a 200 believes that it has it. Values
-that change nothing are fine. A write that is to happen unless there is a certain ETag is refused by
-S3 itself, and here too: clients recognise the server by that. Nor does a write or a deletion look
-at when an object was modified, or a write change a piece of an object. Source: S3 API Reference,
-"PutObject", "CreateBucket"; S3 User Guide, "Access control list (ACL) overview", "How to prevent
-object overwrites with conditional writes".
+A client that requests encryption, a lock or a grant and gets a 200 assumes that it took effect.
+Values that have no effect are accepted. Like S3, Rucket rejects If-None-Match with a specific ETag
+on a write, and clients use that to identify the server. Modification time conditions on writes and
+deletes are also rejected, as are partial writes.
+
+Source: S3 API Reference, "PutObject" and "CreateBucket", and S3 User Guide, "Access control list
+(ACL) overview" and "How to prevent object overwrites with conditional writes".
 """
 
 from __future__ import annotations
@@ -45,8 +46,8 @@ _KEPT_PROMISES = frozenset(
         f"{server_side_encryption.CUSTOMER_PREFIX}key-md5",
     }
 )
-"""The known headers that give access, lock or encrypt. Others that begin like them are refused: S3
-gets new ones, and a client that sends one relies on it.
+"""The supported grant, lock and encryption headers. Other headers with the same prefixes are
+rejected, because S3 adds new headers and a client that sends them relies on their effect.
 """
 _RENAME_SOURCE, _RENAMING = "x-amz-rename-source", "RenameObject"
 _COPIED_RANGE = "x-amz-copy-source-range"
@@ -63,13 +64,13 @@ _CONDITIONS_ON_READS = {
 
 
 def refuse_unsupported_headers(method: str, operation: str, headers: Mapping[str, str]) -> None:
-    """Returns if no header asks for a missing feature.
+    """Checks that no header requests an unsupported feature.
 
     Raises:
-        OperationNotImplemented: S3 has it, this server doesn't; ``Header`` names the header.
-        InvalidArgument: a canned ACL, or an encryption, that S3 doesn't have either.
-        InvalidRequest: a decryption key for an object that isn't encrypted, or a checksum by an
-            algorithm that S3 doesn't have.
+        OperationNotImplemented: Rucket lacks the S3 feature. ``Header`` names the header.
+        InvalidArgument: the canned ACL or encryption method is also unknown to S3.
+        InvalidRequest: a decryption key was sent for an unencrypted object, or the checksum
+            algorithm is unknown to S3.
     """
     if headers.keys() <= ORDINARY_HEADERS:
         return
@@ -102,7 +103,7 @@ def _refuse_unsupported_conditions(operation: str, headers: Mapping[str, str]) -
 
 
 def _is_whole(content_range: str | None) -> bool:
-    """Whether a body is all of an object, and no piece to be put into one (RFC 9110 §14.5)."""
+    """Whether the body is a whole object instead of a partial update (RFC 9110 §14.5)."""
     if content_range is None:
         return True
     found = _CONTENT_RANGE.fullmatch(content_range)

@@ -1,4 +1,4 @@
-"""User metadata: the ``x-amz-meta-`` headers, kept as text. Source: S3 User Guide, "Working with
+"""Parses user metadata from the ``x-amz-meta-`` headers. Source: S3 User Guide, "Working with
 object metadata".
 """
 
@@ -17,13 +17,13 @@ SIZE_BYTES_MAX = 2 * 1024
 
 
 def collect_user_metadata(headers: Mapping[str, str]) -> dict[str, str]:
-    """The metadata of a request: names without the prefix, lower case, to their text.
+    """Returns the request's decoded user metadata, by lowercase name without the prefix.
 
     Raises:
-        MetadataTooLarge: names and values have more than 2 KiB as UTF-8.
+        MetadataTooLarge: the names and values exceed 2 KiB in UTF-8.
     """
     metadata: dict[str, str] = {}
-    if PREFIX not in "\n".join(headers):  # most requests have none: one look, not one a header
+    if PREFIX not in "\n".join(headers):  # a single search, because most requests have none
         return metadata
     size_bytes = 0
     for name, value in headers.items():

@@ -1,6 +1,7 @@
-"""Checks of bucket configurations beyond their shape, as S3 makes them. Source: S3 API Reference,
-the page of each operation; S3 User Guide, "Elements of a CORS configuration", "Lifecycle
-configuration elements".
+"""Validates bucket configurations by the same rules as S3.
+
+Source: S3 API Reference, the page of each operation, and S3 User Guide, "Elements of a CORS
+configuration" and "Lifecycle configuration elements".
 """
 
 from __future__ import annotations
@@ -73,10 +74,10 @@ _RETENTION_YEARS_MAX = 100
 
 
 def check_tags(tags: Sequence[Tag], count_max: int) -> dict[str, str]:
-    """Tags by their keys.
+    """Validates tags and returns them by key.
 
     Raises:
-        InvalidTag: there are too many, a key comes twice, or one is too long or not allowed.
+        InvalidTag: there are too many tags, a key is repeated, or a key or value is invalid.
     """
     if len(tags) > count_max:
         raise InvalidTag(f"Object tags cannot be greater than {count_max}")
@@ -95,8 +96,8 @@ def check_tags(tags: Sequence[Tag], count_max: int) -> dict[str, str]:
 
 
 def _is_tag_text(text: str) -> bool:
-    """Whether S3 takes these characters: letters, marks, digits and spaces of all scripts, and some
-    punctuation. A comma isn't allowed: tags parted by commas have the wrong form.
+    """Whether S3 allows these characters in a tag: Unicode letters, marks, digits, spaces and some
+    punctuation. Commas are rejected, because they suggest a wrongly formatted tag list.
     """
     return text.isalnum() or all(
         character in _TAG_PUNCTUATION or unicodedata.category(character)[0] in "LMNZ"
@@ -105,7 +106,7 @@ def _is_tag_text(text: str) -> bool:
 
 
 def check_tagging(tagging: Tagging, bucket: BucketInfo, gateway: Gateway) -> Tagging:
-    """Of a bucket."""
+    """Validates a bucket's tags."""
     del bucket, gateway
     check_tags(tagging.tag_set.tag, BUCKET_TAGS_MAX)
     return tagging
@@ -114,7 +115,7 @@ def check_tagging(tagging: Tagging, bucket: BucketInfo, gateway: Gateway) -> Tag
 def check_ownership(
     controls: OwnershipControls, bucket: BucketInfo, gateway: Gateway
 ) -> OwnershipControls:
-    """One rule. A bucket without ACLs can't have one that others rely on."""
+    """Requires exactly one rule. ACLs cannot be disabled while they grant access to other users."""
     del gateway
     if len(controls.rule) != 1:
         raise MalformedXML
@@ -126,7 +127,7 @@ def check_ownership(
 
 
 def check_cors(cors: CorsConfiguration, bucket: BucketInfo, gateway: Gateway) -> CorsConfiguration:
-    """Methods that browsers ask for, and at most one ``*`` in an origin or a header."""
+    """Requires supported methods, and at most one ``*`` in each origin or header."""
     del bucket, gateway
     if not 1 <= len(cors.cors_rule) <= CORS_RULES_MAX:
         raise MalformedXML
@@ -159,7 +160,7 @@ def check_cors(cors: CorsConfiguration, bucket: BucketInfo, gateway: Gateway) ->
 def check_object_lock(
     lock: RequestedObjectLock, bucket: BucketInfo, gateway: Gateway
 ) -> ObjectLockConfiguration:
-    """Only versions can be locked."""
+    """Requires versioning and a valid default retention period."""
     del gateway
     if bucket.versioning != VERSIONING_ENABLED:
         raise InvalidBucketState("Versioning must be 'Enabled' on the bucket to apply a lock.")
@@ -180,7 +181,7 @@ def check_object_lock(
 def check_logging(
     status: BucketLoggingStatus, bucket: BucketInfo, gateway: Gateway
 ) -> BucketLoggingStatus:
-    """The target is a bucket that can take the log; keys have room behind the prefix."""
+    """Requires a valid target bucket, and a prefix that leaves space for the rest of the key."""
     enabled = status.logging_enabled
     if enabled is None:
         return status
@@ -205,12 +206,14 @@ def check_logging(
             )
         grants = tuple(_target_grant(gateway, snapshot, g) for g in enabled.target_grants.grant)
     granted = msgspec.structs.replace(enabled, target_grants=TargetGrants(grant=grants))
-    make_acl(target, target.owner_id, acl_of_logs(target, granted))  # it may not be public
+    make_acl(target, target.owner_id, acl_of_logs(target, granted))  # rejects a blocked public ACL
     return BucketLoggingStatus(logging_enabled=granted)
 
 
 def _target_grant(gateway: Gateway, snapshot: Snapshot, wanted: TargetGrant) -> TargetGrant:
-    """For a user by canonical id, however the request names them."""
+    """Resolves a grant, identifying a user by canonical ID regardless of the form in the
+    request.
+    """
     grantee = wanted.grantee
     for kind, who in (
         ("id", grantee.id),
@@ -227,7 +230,7 @@ def _target_grant(gateway: Gateway, snapshot: Snapshot, wanted: TargetGrant) -> 
 def check_lifecycle(
     lifecycle: LifecycleConfiguration, bucket: BucketInfo, gateway: Gateway
 ) -> LifecycleConfiguration:
-    """Each rule has an action and one filter; rules without an id get one."""
+    """Requires an action and a filter in each rule. Assigns an ID to each rule that lacks one."""
     del bucket
     if not 1 <= len(lifecycle.rule) <= LIFECYCLE_RULES_MAX:
         raise MalformedXML
@@ -293,7 +296,7 @@ def _lifecycle_rule(gateway: Gateway, rule: LifecycleRule) -> LifecycleRule:
 
 
 def _check_actions_on_objects(rule: LifecycleRule) -> None:
-    """Uploads and delete markers have no tags and no size that a filter could choose them by."""
+    """Rejects actions on uploads and delete markers, which have no tags or size to filter by."""
     markers = rule.expiration is not None and rule.expiration.expired_object_delete_marker
     for name, is_asked in (
         ("AbortIncompleteMultipartUpload", rule.abort_incomplete_multipart_upload is not None),
@@ -312,7 +315,7 @@ def _check_expiration(expiration: LifecycleExpiration) -> None:
 
 
 def _check_noncurrent_expiration(noncurrent: NoncurrentVersionExpiration) -> None:
-    """By age, or by how many newer ones there are, or both."""
+    """Requires an age, a number of newer versions, or both."""
     days, kept = noncurrent.noncurrent_days, noncurrent.newer_noncurrent_versions
     if days is None and kept is None:
         raise MalformedXML("NoncurrentVersionExpiration has NoncurrentDays.")

@@ -1,4 +1,4 @@
-"""The buckets that access logs go to."""
+"""Validates the target buckets of access logs."""
 
 from __future__ import annotations
 
@@ -19,11 +19,14 @@ if TYPE_CHECKING:
 
 
 def find_target(snapshot: Snapshot, source: BucketInfo, enabled: LoggingEnabled) -> BucketInfo:
-    """The bucket that a log is to go to. Whether it lets the log in counts once there is something
-    to deliver: tools configure the log before the target's policy.
+    """Returns the target bucket of an access log.
+
+    Permission to write is checked only at delivery, because tools enable logging before they set
+    the target's policy.
 
     Raises:
-        InvalidTargetBucketForLogging: it isn't there, isn't the owner's, or locks its objects.
+        InvalidTargetBucketForLogging: the bucket is missing, has a different owner, or has Object
+            Lock.
     """
     name = enabled.target_bucket
     target = find_bucket(snapshot, name)
@@ -42,7 +45,7 @@ def find_target(snapshot: Snapshot, source: BucketInfo, enabled: LoggingEnabled)
 
 
 def acl_of_logs(target: BucketInfo, enabled: LoggingEnabled) -> RequestedAcl:
-    """The ACL of logs: full control for the owner, and the grants in the configuration."""
+    """Returns the ACL for log objects: full control for the owner, plus the configured grants."""
     granted = enabled.target_grants
     if granted is None or not granted.grant or object_ownership(target) == OWNER_ENFORCED:
         return NO_ACL

@@ -1,8 +1,8 @@
-"""Checks of replication rules beyond their shape: those of S3, and of features missing here.
-Source: S3 API Reference, PutBucketReplication; S3 User Guide, "Replication configuration file
-elements", "Backward compatibility considerations".
+"""Validates replication rules as S3 does, and rejects unsupported features.
 
-A rule with a filter is of version 2, and has a priority; one with a prefix alone is of version 1.
+A rule with a filter uses schema version 2 and has a priority. A rule with only a prefix uses
+version 1. Source: S3 API Reference, PutBucketReplication, and S3 User Guide, "Replication
+configuration file elements" and "Backward compatibility considerations".
 """
 
 from __future__ import annotations
@@ -54,12 +54,12 @@ _SCHEMA = (
 def check_replication(
     wanted: ReplicationConfiguration, bucket: BucketInfo, gateway: Gateway
 ) -> ReplicationConfiguration:
-    """The rules as they are stored: those without an id get one.
+    """Validates the rules and returns their stored form, in which every rule has an ID.
 
     Raises:
-        InvalidRequest, InvalidArgument, MalformedXML: S3's reasons.
-        OperationNotImplemented: it asks for a feature that is missing here.
-        AccessDenied: the target is for others.
+        InvalidRequest, InvalidArgument, MalformedXML: S3 would also reject the rules.
+        OperationNotImplemented: a rule uses an unsupported feature.
+        AccessDenied: the bucket's owner may not use the target.
     """
     if bucket.versioning != VERSIONING_ENABLED:
         raise InvalidRequest(

@@ -1,6 +1,7 @@
-"""Checks of website configurations beyond their shape, as S3 makes them. Source: S3 API Reference,
-"PutBucketWebsite"; S3 User Guide, "Configure redirection rules to use advanced conditional
-redirects".
+"""Validates website configurations by the same rules as S3.
+
+Source: S3 API Reference, "PutBucketWebsite", and S3 User Guide, "Configure redirection rules to use
+advanced conditional redirects".
 """
 
 from __future__ import annotations
@@ -20,13 +21,13 @@ ROUTING_RULES_MAX = 50
 _PROTOCOLS = (None, "http", "https")
 _REDIRECT_CODES = range(301, 400)
 _ERROR_CODES = range(400, 600)
-_HOST = re.compile("[!-~]+")  # goes into a header as it is; some have a path behind the name
+_HOST = re.compile("[!-~]+")  # copied into a header, and may include a path
 
 
 def check_website(
     website: WebsiteConfiguration, bucket: BucketInfo, gateway: Gateway
 ) -> WebsiteConfiguration:
-    """Either another host for all requests, or an index document, maybe with rules."""
+    """Requires either a redirect for all requests, or an index document with optional rules."""
     del bucket, gateway
     everything = website.redirect_all_requests_to
     if everything is not None:

@@ -1,19 +1,19 @@
-"""The websites of buckets: GET and HEAD for anybody, as a browser wants them.
+"""The website endpoint, which serves anonymous GET and HEAD requests from browsers.
 
 ::
 
-    all requests are redirected ────────────────────────────> 301, to the same path elsewhere
-    a routing rule fits the key ────────────────────────────> 3xx
-    /, folder/ ── the index document in it     key ── the object
-        ├── it says that it has moved ──────────────────────> 301
-        ├── it is there, and for everybody ─────────────────> 200, 206, 304
-        ├── key isn't there, but an index in key/ ──────────> 302, to key/
-        ├── a routing rule fits the error ──────────────────> 3xx
-        └── otherwise ──> the error document, or S3's own page, with the status of the error
+    all requests are redirected ────────────────────────────> 301, to the same path on that host
+    a routing rule matches the key ─────────────────────────> 3xx
+    /, folder/ ── the folder's index document     key ── the object
+        ├── the object has a redirect location ─────────────> 301
+        ├── the object exists and is public ────────────────> 200, 206, 304
+        ├── the key is missing, but key/ has an index ──────> 302, to key/
+        ├── a routing rule matches the error ───────────────> 3xx
+        └── otherwise ──> the error document or S3's default page, with the error's status
 
-All visitors are anonymous: signatures aren't looked at, and visitors see the objects that anonymous
-requests to S3 may read. Queries are for scripts in the pages. Source: S3 User Guide, "Hosting a
-static website using Amazon S3", "Key differences between a website endpoint and a REST API
+All visitors are anonymous. Signatures are ignored, so visitors see only the objects that anonymous
+S3 requests may read. Query strings are left to the pages' scripts. Source: S3 User Guide, "Hosting
+a static website using Amazon S3" and "Key differences between a website endpoint and a REST API
 endpoint".
 """
 
@@ -60,16 +60,16 @@ _ABOUT_ONE_VERSION = frozenset(
 
 
 async def show_page(request: S3Request, gateway: Gateway, raw_query: str) -> S3Response:
-    """Answers a visitor.
+    """Serves a website request.
 
     Args:
-        request: anonymous, and without a query.
-        raw_query: as it came, for where the visitor may be sent.
+        request: an anonymous request without query parameters.
+        raw_query: the original query, which redirects preserve.
 
     Raises:
-        MethodNotAllowed: they want something else than to see.
-        NoSuchBucket, NoSuchWebsiteConfiguration: there is no such website.
-        S3Error: there is no such page, or not for them; `show_error` answers then.
+        MethodNotAllowed: the method is not GET or HEAD.
+        NoSuchBucket, NoSuchWebsiteConfiguration: the website does not exist.
+        S3Error: the page is missing or not public. The caller then uses `show_error`.
     """
     if request.method not in _METHODS:
         raise MethodNotAllowed(Method=request.method, ResourceType="OBJECT")
@@ -98,10 +98,10 @@ async def show_page(request: S3Request, gateway: Gateway, raw_query: str) -> S3R
 async def show_error(
     request: S3Request, gateway: Gateway, error: S3Error, host_id: str
 ) -> S3Response:
-    """The website's own page for errors, where it has one; else S3's.
+    """Serves the website's error document if it has one, or else S3's default error page.
 
     Args:
-        request: as for `show_page`.
+        request: see `show_page`.
     """
     status = status_of(error)
     found = None
@@ -137,8 +137,8 @@ def _find_website(request: S3Request, gateway: Gateway) -> tuple[BucketInfo, Web
 async def _show_object(
     request: S3Request, gateway: Gateway, bucket: BucketInfo, key: str
 ) -> S3Response:
-    """The answer of S3 to a GET or HEAD, unless the object has a redirect: conditions and ranges
-    are about its bytes, and don't count then.
+    """Serves an object like a normal GET or HEAD. If the object has a redirect location, returns
+    the redirect and ignores conditions and ranges.
     """
     asked = msgspec.structs.replace(request, key=key)
     access = reading_access(asked, "s3:GetObject")
@@ -155,8 +155,8 @@ async def _show_object(
 async def _is_index_below(
     request: S3Request, gateway: Gateway, bucket: BucketInfo, index: str
 ) -> bool:
-    """Whether the visitor has left out the slash behind a folder: they asked for nothing that is
-    there, and may read the index document in it.
+    """Whether the URL lacks a trailing slash: the key is missing, but a readable index document
+    exists under it.
     """
     access = reading_access(msgspec.structs.replace(request, key=index), "s3:GetObject")
 

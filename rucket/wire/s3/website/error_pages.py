@@ -1,6 +1,7 @@
-"""The errors of a website: a page for visitors, and the same in headers.
+"""Renders website errors as an HTML page and as headers.
 
-Source: S3 User Guide, "Configuring a custom error document"; the answers of S3's website endpoints.
+Source: S3 User Guide, "Configuring a custom error document", and responses from S3's website
+endpoints.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ _HTML = ("content-type", "text/html; charset=utf-8")
 
 
 def error_headers(error: S3Error) -> list[tuple[str, str]]:
-    """The error in headers, for programs."""
+    """Returns the error as machine-readable headers."""
     return [
         ("x-amz-error-code", error.code),
         ("x-amz-error-message", encode_text(message_of(error))),
@@ -35,10 +36,10 @@ def error_headers(error: S3Error) -> list[tuple[str, str]]:
 def error_page(
     error: S3Error, request_id: str, host_id: str, document_error: S3Error | None = None
 ) -> S3Response:
-    """The page that S3 makes itself.
+    """Renders S3's default error page.
 
     Args:
-        document_error: why the website's own page for errors can't be shown, if it has one.
+        document_error: the reason that the website's own error document could not be served.
     """
     status = status_of(error)
     title = f"{status} {HTTPStatus(status).phrase}"

@@ -1,4 +1,4 @@
-"""The redirects of a website, by the rules in its configuration.
+"""Applies the routing rules of a website configuration.
 
 ::
 
@@ -6,9 +6,10 @@
     KeyPrefixEquals docs/   ReplaceKeyWith moved.html           /docs/a ──> /moved.html
     HttpErrorCodeReturnedEquals 404   HostName example.org      /nothing ──> //example.org/nothing
 
-The visitor's part is encoded; text of the configuration stays as it is wherever a URL may have it,
-since many replace a prefix by ``#!/`` or ``?key=``. Source: S3 User Guide, "Configure redirection
-rules to use advanced conditional redirects"; RFC 3986 §2.
+The part of the URL that comes from the visitor is percent-encoded. Configured text keeps all
+characters that are valid in a URL, because many sites replace a prefix with ``#!/`` or ``?key=``.
+Source: S3 User Guide, "Configure redirection rules to use advanced conditional redirects", and RFC
+3986 §2.
 """
 
 from __future__ import annotations
@@ -25,11 +26,11 @@ _IN_URLS = "!#$%&'()*+,/:;=?@[]~"
 
 
 def find_rule(website: WebsiteConfiguration, key: str, error: int | None) -> RoutingRule | None:
-    """The first rule that fits a request.
+    """Returns the first rule that matches a request.
 
     Args:
-        error: HTTP status of the error; None before the object has been looked for, when rules
-            about errors don't count.
+        error: the HTTP status of the error. None before the object is looked up, in which case
+            rules with an error condition do not match.
     """
     for rule in () if website.routing_rules is None else website.routing_rules.routing_rule:
         condition = rule.condition
@@ -44,7 +45,7 @@ def find_rule(website: WebsiteConfiguration, key: str, error: int | None) -> Rou
 
 
 def redirected_path(rule: RoutingRule, key: str) -> str:
-    """The path, percent-encoded, to which a rule redirects requests for `key`."""
+    """Returns the percent-encoded path to which a rule redirects `key`."""
     redirect, condition = rule.redirect, rule.condition
     if redirect.replace_key_with is not None:
         return f"/{url_text(redirect.replace_key_with)}"
@@ -56,13 +57,13 @@ def redirected_path(rule: RoutingRule, key: str) -> str:
 
 
 def path_of(key: str) -> str:
-    """The path of an object on its website. A slash that the key begins with is encoded: two of
-    them would begin the name of a host.
+    """Returns an object's website path. A leading slash in the key is encoded, because ``//`` would
+    start a host name.
     """
     path = uri_encode(key.encode(), keep_slash=True)
     return f"/%2F{path[1:]}" if path[:1] == "/" else f"/{path}"
 
 
 def url_text(text: str) -> str:
-    """A text that is part of a URL already, with characters encoded that no URL can have."""
+    """Percent-encodes only the characters that are not allowed anywhere in a URL."""
     return quote(text, safe=_IN_URLS, errors="replace")

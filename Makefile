@@ -253,7 +253,7 @@ check: lint types layers ## All three: lint, types, layers
 lock: ## Resolve the dependencies anew into platform/locks (needs uv on PATH)
 	@printf 'hatchling\neditables\n' | uv pip compile pyproject.toml - --extra platform --group dev --universal --generate-hashes --no-emit-index-url --python-version 3.11 --no-header --no-annotate --no-strip-extras -q -o platform/locks/dev.txt
 	@uv pip compile pyproject.toml -c platform/locks/dev.txt --universal --generate-hashes --no-emit-index-url --python-version 3.11 --no-header --no-annotate --no-strip-extras -q -o platform/locks/server.txt
-	@for group in audit coverage; do uv pip compile --group $$group --universal --generate-hashes --no-emit-index-url --python-version 3.11 --no-header --no-annotate --no-strip-extras -q -o platform/locks/$$group.txt; done
+	@for group in audit coverage docs; do uv pip compile --group $$group --universal --generate-hashes --no-emit-index-url --python-version 3.11 --no-header --no-annotate --no-strip-extras -q -o platform/locks/$$group.txt; done
 	@uv pip compile pyproject.toml --resolution lowest-direct --universal --generate-hashes --no-emit-index-url --python-version 3.11 --no-header --no-annotate --no-strip-extras -q -o platform/locks/lowest.txt
 
 ##@ Dependencies and releases

@@ -1,15 +1,13 @@
-"""Load on an S3 server: how fast it is beside others (`bench`), and how it holds up (the rest).
+"""Load tests for S3 servers. The `bench` subpackage contains the comparative benchmarks.
 
-```
-client       S3 requests from greenlets, signed here
-contents     bodies that tell which write they are of
-users        what users of the store do: Locust users
-shapes       how many of them there are, and when; the search for the knee
-recording    latencies by operation and second, from all workers
-swarm        a run: Locust's master here, workers as processes of their own
-samples      the server's own metrics and CPU time meanwhile
-thresholds   what a run has to keep, in a file
-outcome      what a run came to; the file that is kept
-presentation a run, or two beside each other, as a report
-```
+client        a minimal S3 client for greenlets
+contents      self-verifying object bodies
+users         the workload profiles, as Locust users
+shapes        the number of users over time, and the search for the saturation point
+recording     latency histograms by operation and second, merged from all workers
+swarm         runs the Locust master and its worker processes
+samples       samples the server's metrics and CPU time during a run
+thresholds    the pass/fail limits of a run, read from a file
+outcome       the results of a run and the results file
+presentation  renders the report of a run, or a comparison of two runs
 """

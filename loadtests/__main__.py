@@ -1,12 +1,12 @@
-"""Load a server, hold what came of it against thresholds, compare runs."""
+"""Run a load test against a server, check the results against thresholds, and compare runs."""
 
 from __future__ import annotations
 
 from gevent import get_hub, monkey
 
-# Before anything is imported that keeps a socket or a lock: Locust works with greenlets.
+# Locust uses greenlets, so patch before importing any module that creates a socket or a lock.
 monkey.patch_all()
-# Ctrl-C is passed on to the run, without a traceback of the greenlet that it met.
+# Pass Ctrl-C on to the run without printing a traceback for the interrupted greenlet.
 get_hub().NOT_ERROR += (KeyboardInterrupt,)
 
 import argparse
@@ -50,7 +50,7 @@ _DEFAULT_REPORT = Path("dist/load")
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """0 if all thresholds were kept, 1 if one wasn't, 2 if it could not be judged."""
+    """Return 0 if all thresholds were met, 1 if any was missed, or 2 if there is no result."""
     return run_command(_parser(), arguments)
 
 
@@ -83,7 +83,7 @@ def _run(options: argparse.Namespace) -> int:
     )
     checks = check_thresholds(thresholds, outcome.operations(), outcome.measured_s)
     outcome = replace(outcome, checks=tuple(checks))
-    # Said first: it is known, even if the report can't be written.
+    # Print the result first, in case writing the report fails.
     exit_code = _conclude(outcome)
     write_folder(options.report, report_files(outcome))
     progress.say(f"report: {options.report / 'index.html'}")
@@ -127,7 +127,7 @@ def _loaded(
 
 @contextmanager
 def _bucket(target: Target, progress: Progress, profile: str) -> Iterator[str]:
-    """A bucket for the run, removed after it with all that is in it."""
+    """Create a bucket for the run, and delete the bucket and its contents on exit."""
     name = f"load-{secrets.token_hex(6)}"
     with closing(S3Client(target.connection(), name)) as client:
         try:

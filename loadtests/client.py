@@ -1,6 +1,7 @@
-"""S3 requests from greenlets: one connection a user, signed here, as cheap as Python lets us.
+"""A minimal, low-overhead S3 client for greenlets, with a connection per user.
 
-Only what the users of this kit need. Source: Amazon S3 API reference; RFC 9112 by geventhttpclient.
+The client implements only the operations that the load tests need, and uses geventhttpclient for
+HTTP. Source: Amazon S3 API reference.
 """
 
 from __future__ import annotations
@@ -42,10 +43,10 @@ _NO_ANSWER = (OSError, socket.timeout, HTTPConnectionClosed)
 
 
 class S3Error(Exception):
-    """The store refused, or did not answer.
+    """The store returned an error or did not respond.
 
     Attributes:
-        code: S3's, or the name of what happened on the way.
+        code: The S3 error code, or the name of the network error.
     """
 
     def __init__(self, code: str, status: int = 0) -> None:
@@ -55,7 +56,7 @@ class S3Error(Exception):
 
 
 class S3Client:
-    """One bucket, as one user sees it."""
+    """A single user's client for a bucket."""
 
     def __init__(self, connection: Connection, bucket: str) -> None:
         url = urlsplit(connection.endpoint)
@@ -85,11 +86,11 @@ class S3Client:
         self._signed_s = 0.0
 
     def close(self) -> None:
-        """Give the connection back."""
+        """Close the connection."""
         self._http.close()
 
     def create_bucket(self, *, can_lock: bool = False) -> None:
-        """Make the bucket; one that is there already, and ours, is fine."""
+        """Create the bucket. Succeeds if this account already owns the bucket."""
         headers = {"x-amz-bucket-object-lock-enabled": "true"} if can_lock else {}
         try:
             self._send("PUT", f"/{self._bucket}", headers=headers)
@@ -98,41 +99,41 @@ class S3Client:
                 raise
 
     def delete_bucket(self) -> None:
-        """Remove the bucket, which is empty."""
+        """Delete the bucket, which must be empty."""
         self._send("DELETE", f"/{self._bucket}")
 
     def put(self, key: str, body: bytes, headers: dict[str, str] | None = None) -> str:
-        """Write an object; returns its version id, empty where versions aren't kept."""
+        """Upload an object and return its version ID, which is empty in an unversioned bucket."""
         answered, _ = self._send("PUT", self._path(key), headers=headers, body=body)
         return answered.get("x-amz-version-id") or ""
 
     def get(self, key: str, version_id: str = "") -> bytes:
-        """Read an object, or one version of it."""
+        """Download an object or a specific version."""
         query = {"versionId": version_id} if version_id else {}
         return self._send("GET", self._path(key), query=query)[1]
 
     def get_with_etag(self, key: str) -> tuple[bytes, str]:
-        """Read an object; also returns its entity tag."""
+        """Download an object and return its body and ETag."""
         headers, body = self._send("GET", self._path(key))
         return body, headers.get("etag") or ""
 
     def get_tags(self, key: str, version_id: str) -> dict[str, str]:
-        """The tags of a version."""
+        """Return the tags of a version."""
         query = {"tagging": "", "versionId": version_id}
         _, body = self._send("GET", self._path(key), query=query)
         return {name.decode(): value.decode() for name, value in _TAG.findall(body)}
 
     def get_range(self, key: str, first: int, last: int) -> bytes:
-        """Read the bytes from `first` to `last`, both included."""
+        """Download the bytes from `first` to `last`, inclusive."""
         headers = {"range": f"bytes={first}-{last}"}
         return self._send("GET", self._path(key), headers=headers)[1]
 
     def head(self, key: str) -> None:
-        """Ask for an object's headers."""
+        """Send a HEAD request for an object."""
         self._send("HEAD", self._path(key))
 
     def delete(self, key: str, version_id: str = "", *, bypasses_governance: bool = False) -> None:
-        """Remove an object, or one version of it."""
+        """Delete an object or a specific version."""
         query = {"versionId": version_id} if version_id else {}
         headers = {"x-amz-bypass-governance-retention": "true"} if bypasses_governance else {}
         self._send("DELETE", self._path(key), query=query, headers=headers)
@@ -158,7 +159,7 @@ class S3Client:
             query["continuation-token"] = token
 
     def keep_versions(self) -> None:
-        """Turn versioning on."""
+        """Enable versioning on the bucket."""
         body = (
             b'<VersioningConfiguration xmlns="http://s3.amazonaws.com/doc/2006-03-01/">'
             b"<Status>Enabled</Status></VersioningConfiguration>"
@@ -166,7 +167,7 @@ class S3Client:
         self._send("PUT", f"/{self._bucket}", query={"versioning": ""}, body=body)
 
     def create_upload(self, key: str) -> str:
-        """Begin a multipart upload; returns its id."""
+        """Start a multipart upload and return its ID."""
         _, body = self._send("POST", self._path(key), query={"uploads": ""})
         found = _UPLOAD_ID.search(body)
         if found is None:
@@ -174,20 +175,20 @@ class S3Client:
         return found[1].decode()
 
     def upload_part(self, key: str, upload_id: str, number: int, body: bytes) -> str:
-        """Send a part; returns its entity tag."""
+        """Upload a part and return its ETag."""
         query = {"partNumber": str(number), "uploadId": upload_id}
         headers, _ = self._send("PUT", self._path(key), query=query, body=body)
         return headers.get("etag") or ""
 
     def complete_upload(self, key: str, upload_id: str, etags: Iterable[str]) -> None:
-        """Make an object of the parts."""
+        """Complete a multipart upload."""
         parts = "".join(
             f"<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>"
             for number, etag in enumerate(etags, 1)
         )
         body = f"<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>".encode()
         _, answer = self._send("POST", self._path(key), query={"uploadId": upload_id}, body=body)
-        # S3 may find out after it has said 200.
+        # S3 may report an error in the body of a 200 response.
         if (code := _CODE.search(answer)) is not None:
             raise S3Error(code[1].decode())
 

@@ -1,7 +1,8 @@
-"""Bodies that tell which write they are of: every read can be compared with what was written.
+"""Self-verifying object bodies, which let every read be compared with the original write.
 
-A body is a line with its name and size, then bytes of one random pool from a place that the name
-gives: made and compared without hashing every byte.
+A body consists of a header line that identifies the write, followed by bytes from a shared random
+pool at an offset derived from the header. Generating and comparing a body therefore needs no hash
+of its contents.
 """
 
 from __future__ import annotations
@@ -15,13 +16,13 @@ _POOL = random.Random(20260101).randbytes(1024 * 1024)
 
 @dataclass(frozen=True, slots=True)
 class Written:
-    """What a key holds: the number of the write, and its size."""
+    """Identifies the content of a key by its write number and size."""
 
     write: int
     size_bytes: int
 
     def body(self, key: str) -> bytes:
-        """The bytes."""
+        """Generate the body of this write for `key`."""
         head = f"{key} {self.write} {self.size_bytes}\n".encode()
         start = zlib.crc32(head) % len(_POOL)
         count = -(-(self.size_bytes + start) // len(_POOL)) + 1
@@ -30,7 +31,7 @@ class Written:
 
 
 def difference(expected: bytes, found: bytes) -> str:
-    """Where two bodies differ, in a line; empty if they don't."""
+    """Describe where two bodies first differ. Returns an empty string if they are equal."""
     if expected == found:
         return ""
     place = next(

@@ -1,4 +1,4 @@
-"""What can keep a run from being one."""
+"""Errors that prevent a load test from producing results."""
 
 from __future__ import annotations
 
@@ -6,4 +6,4 @@ from rucket_platform.errors import PlatformError
 
 
 class LoadTestError(PlatformError):
-    """A run can't be made as asked, or its file read; the text says what to do."""
+    """A load test cannot run, or an input file cannot be read. The message explains what to do."""

@@ -1,4 +1,4 @@
-"""What a run came to; the file that is kept."""
+"""The results of a load test and the results file."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ FILE_NAME = "results.json"
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """A run.
+    """The results of a load test.
 
     Attributes:
-        warm_up_s: What isn't held against thresholds.
-        users: How many there were at each second.
-        steps: Of a search for the knee.
-        knee: Where it was found.
-        gone: Why the server answers no more at the end; empty if it does.
+        warm_up_s: The initial period that is excluded from threshold checks.
+        users: The number of users over time.
+        steps: The steps of the search for the saturation point (the knee).
+        knee: The step at which throughput saturated.
+        gone: The reason why the server was unreachable at the end. Empty if it was reachable.
     """
 
     target: str
@@ -49,18 +49,20 @@ class Outcome:
 
     @property
     def measured_s(self) -> float:
-        """How long it was measured, warm-up left out."""
+        """The duration of the run, excluding the warm-up."""
         return max(0.0, self.duration_s - self.warm_up_s)
 
     def operations(self) -> dict[str, Operation]:
-        """By name, warm-up and clean-up left out."""
+        """Return the totals by operation name, excluding warm-up and cleanup requests."""
         totals = self.recording.totals(self.warm_up_s, self.duration_s)
         return {name: found for name, found in totals.items() if "(cleanup)" not in name}
 
     @property
     def passed(self) -> bool:
-        """Whether every threshold was kept, every byte was right, something was done, and the
-        server is still there.
+        """Whether the run passed.
+
+        At least one request must have succeeded, all thresholds must be met, all reads must have
+        returned the correct bytes, and the server must still be up.
         """
         return (
             any(found.latency.count for found in self.operations().values())
@@ -71,7 +73,7 @@ class Outcome:
 
 
 def to_json(outcome: Outcome) -> str:
-    """The file that is kept."""
+    """Serialize a run as the contents of the results file."""
     content = {
         **{name: getattr(outcome, name) for name in _PLAIN},
         "format_version": FORMAT_VERSION,
@@ -99,10 +101,10 @@ _PLAIN = (
 
 
 def read_outcome(path: Path) -> Outcome:
-    """A run from its file, or from the folder of its report.
+    """Load a run from a results file or a report directory.
 
     Raises:
-        LoadTestError: There is none, or it isn't one.
+        LoadTestError: The file is missing or invalid.
     """
     file = path / FILE_NAME if path.is_dir() else path
     try:

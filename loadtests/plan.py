@@ -1,4 +1,4 @@
-"""What a run is to do: what the master and its workers agree on, before Locust is imported."""
+"""The run configuration shared by the master and its workers. Does not import Locust."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ PROFILE_NAMES = (
 )
 """The keys of `loadtests.users.PROFILES`."""
 VERSIONED, LOCKED = "versioned", "locked"
-"""Those whose bucket keeps versions, and locks them."""
+"""The profiles that need a bucket with versioning and with object lock, respectively."""
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What a worker has to know.
+    """The configuration that a worker receives from the master.
 
     Attributes:
-        endpoints: Worker N uses number N, in turn.
-        master_port: Where the master listens, on this machine.
-        started_at_s: Second 0 of the run, Unix time.
+        endpoints: The endpoints, which are assigned to workers round-robin.
+        master_port: The local port on which the master listens.
+        started_at_s: The start of the run as a Unix timestamp.
     """
 
     profile: str
@@ -41,7 +41,7 @@ class Plan:
     authority: str | None = None
 
     def connection(self, number: int) -> Connection:
-        """The endpoint and account of a worker."""
+        """Return the endpoint and credentials for the worker numbered `number`."""
         return Connection(
             self.endpoints[number % len(self.endpoints)],
             self.s3_region,
@@ -51,12 +51,12 @@ class Plan:
         )
 
     def to_json(self) -> str:
-        """For the pipe to a worker, and nothing else: it has the secret."""
+        """Serialize the plan for a worker's stdin. The result contains the secret key."""
         return json.dumps(asdict(self))
 
     @classmethod
     def from_json(cls, text: str) -> Plan:
-        """What `to_json` wrote."""
+        """Parse the output of `to_json`."""
         content = json.loads(text)
         endpoints: Sequence[str] = content.pop("endpoints")
         return cls(endpoints=tuple(endpoints), **content)

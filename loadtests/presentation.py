@@ -1,4 +1,4 @@
-"""A run, or two beside each other, as a report."""
+"""Renders the report of a load test, or a comparison of two load tests."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ _FSYNC = "rucket_wal_fsync_duration_seconds"
 
 
 def report_files(outcome: Outcome) -> dict[str, str | bytes]:
-    """The files of a run's report."""
+    """Return the report's files by name."""
     return {
         "index.html": html(_report(outcome)),
         FILE_NAME: to_json(outcome),
@@ -46,7 +46,7 @@ def report_files(outcome: Outcome) -> dict[str, str | bytes]:
 
 
 def summary(outcome: Outcome) -> str:
-    """What it came to, in a sentence."""
+    """Summarize the results in a sentence."""
     operations = outcome.operations()
     good = sum(found.latency.count for found in operations.values())
     bad = sum(found.errors.total() for found in operations.values())
@@ -66,7 +66,7 @@ def summary(outcome: Outcome) -> str:
 
 
 def comparison(first: Outcome, second: Outcome) -> Report:
-    """Two runs beside each other: of one server at two times, or of two servers."""
+    """Build a report that compares two runs of the same server or of different servers."""
     one, other = first.operations(), second.operations()
     rows = []
     for name in sorted(one.keys() & other.keys()):

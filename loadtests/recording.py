@@ -1,6 +1,6 @@
-"""Latencies by operation and second, kept as histograms that add up across workers.
+"""Records latencies by operation and second, in histograms that can be merged across workers.
 
-A bucket is 2 % wide, from 1 us on: a percentile is off by at most that, whatever its size.
+The buckets start at 1 µs and are each 2% wide, so every percentile is accurate to within 2%.
 """
 
 from __future__ import annotations
@@ -18,33 +18,33 @@ _US_PER_MS = 1000
 
 
 def bucket_of(duration_ms: float) -> int:
-    """The bucket that a duration falls into."""
+    """Return the histogram bucket for a duration."""
     return int(math.log(max(duration_ms * _US_PER_MS, 1.0)) * _BUCKETS_PER_E_FOLD)
 
 
 def start_ms_of(bucket: int) -> float:
-    """Where a bucket begins, and the one before it ends."""
+    """Return the lower bound of a bucket in milliseconds."""
     return math.exp(bucket / _BUCKETS_PER_E_FOLD) / _US_PER_MS
 
 
 def duration_ms_of(bucket: int) -> float:
-    """The middle of a bucket."""
+    """Return the midpoint of a bucket in milliseconds."""
     return math.exp((bucket + 0.5) / _BUCKETS_PER_E_FOLD) / _US_PER_MS
 
 
 @dataclass(slots=True)
 class Histogram:
-    """Counts by bucket."""
+    """A latency histogram with logarithmic buckets."""
 
     counts: Counter[int] = field(default_factory=Counter)
 
     @property
     def count(self) -> int:
-        """Of all durations."""
+        """The number of recorded durations."""
         return self.counts.total()
 
     def percentile_ms(self, share: float) -> float | None:
-        """The duration that `share` of all don't exceed; None of nothing."""
+        """Return the duration at quantile `share`, or None if the histogram is empty."""
         wanted = share * self.count
         seen = 0
         for bucket in sorted(self.counts):
@@ -54,8 +54,10 @@ class Histogram:
         return None
 
     def columns(self, count_max: int) -> list[tuple[float, int]]:
-        """As few columns that are as wide as one another on a logarithmic axis: where each begins,
-        in ms, and its height. Empty ones are there as well; the last one, empty, is the end.
+        """Merge the buckets into at most `count_max` equally wide columns on a logarithmic axis.
+
+        Returns (start in ms, count) pairs, including empty columns. An extra empty column marks the
+        end.
         """
         if not self.counts:
             return []
@@ -73,7 +75,7 @@ class Histogram:
 
 @dataclass(slots=True)
 class Operation:
-    """What became of the requests of one kind."""
+    """The latencies, errors and transferred bytes of a request type."""
 
     latency: Histogram = field(default_factory=Histogram)
     errors: Counter[str] = field(default_factory=Counter)
@@ -81,11 +83,11 @@ class Operation:
 
     @property
     def count(self) -> int:
-        """Of requests, failed ones as well."""
+        """The number of requests, including failed requests."""
         return self.latency.count + self.errors.total()
 
     def add(self, other: Operation) -> None:
-        """Take in what another worker, or second, has seen."""
+        """Merge the results of another worker or another second."""
         self.latency.counts.update(other.latency.counts)
         self.errors.update(other.errors)
         self.bytes_moved += other.bytes_moved
@@ -93,13 +95,13 @@ class Operation:
 
 @dataclass(slots=True)
 class Recording:
-    """Operations by second of the run and name."""
+    """Request statistics, indexed by second of the run and by operation name."""
 
     by_second: dict[int, dict[str, Operation]] = field(default_factory=dict)
     wrong_bytes: list[str] = field(default_factory=list)
 
     def note(self, second: int, name: str, duration_ms: float, size_bytes: int, error: str) -> None:
-        """Take note of a request; `error` is empty for success."""
+        """Record a request. `error` is empty if the request succeeded."""
         operation = self._operation(second, name)
         if error:
             operation.errors[error] += 1
@@ -108,14 +110,14 @@ class Recording:
             operation.bytes_moved += size_bytes
 
     def add(self, other: Recording) -> None:
-        """Take in what another worker has seen."""
+        """Merge the recording of another worker."""
         for second, operations in other.by_second.items():
             for name, operation in operations.items():
                 self._operation(second, name).add(operation)
         self.wrong_bytes += other.wrong_bytes
 
     def totals(self, first_s: float = 0, last_s: float = math.inf) -> dict[str, Operation]:
-        """Each operation over the seconds in [first_s, last_s)."""
+        """Return the totals for each operation over the seconds in [first_s, last_s)."""
         found: dict[str, Operation] = {}
         for second, operations in self.by_second.items():
             if first_s <= second < last_s:
@@ -125,14 +127,14 @@ class Recording:
 
     @property
     def error_count(self) -> int:
-        """Of all requests so far."""
+        """The total number of failed requests so far."""
         return sum(
             found.errors.total() for second in self.by_second.values() for found in second.values()
         )
 
     @property
     def seconds(self) -> range:
-        """From the first to the last second in which something ended."""
+        """The range from the first to the last second in which a request finished."""
         if not self.by_second:
             return range(0)
         return range(min(self.by_second), max(self.by_second) + 1)
@@ -141,7 +143,7 @@ class Recording:
         return self.by_second.setdefault(second, {}).setdefault(name, Operation())
 
     def to_plain(self) -> dict[str, Any]:
-        """Lists, numbers and texts, for messages and files."""
+        """Convert the recording to plain lists, numbers and strings for serialization."""
         return {
             "by_second": [
                 [
@@ -159,7 +161,7 @@ class Recording:
 
     @classmethod
     def from_plain(cls, plain: Mapping[str, Any]) -> Recording:
-        """What `to_plain` gave."""
+        """Rebuild a recording from the output of `to_plain`."""
         recording = cls(wrong_bytes=list(plain["wrong_bytes"]))
         for second, name, counts, errors, bytes_moved in plain["by_second"]:
             operation = recording._operation(second, name)

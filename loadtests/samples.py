@@ -1,4 +1,4 @@
-"""The server beside its clients: CPU time of its processes, and its own metrics."""
+"""Samples the server's CPU time and metrics during a load test."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ _KEPT = ("rucket_wal_", "rucket_errors_total")
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """What was seen at one moment.
+    """The server's state at a point in time.
 
     Attributes:
-        at_s: Seconds of the run, by the clock that its users are counted by.
-        cpu_s: CPU time that the server's processes have used so far; None where they aren't known.
-        metrics: Sums over labels, by name.
+        at_s: Seconds since the start of the run, on the same clock as the user counts.
+        cpu_s: The total CPU time of the server's processes, or None if they are unknown.
+        metrics: The metric values by name, summed over all labels.
     """
 
     at_s: float
@@ -37,7 +37,7 @@ class Sample:
 
 
 class Sampler(threading.Thread):
-    """Looks every second until it is stopped. What can't be seen is left out."""
+    """A thread that samples the server every second. Unavailable values are omitted."""
 
     def __init__(self, pids: Sequence[int], metrics_urls: Sequence[str]) -> None:
         super().__init__(name="samples", daemon=True)
@@ -47,17 +47,17 @@ class Sampler(threading.Thread):
         self._samples: list[Sample] = []
 
     def stop(self) -> None:
-        """End, after the look that is under way."""
+        """Stop the thread after the current sample."""
         self._stopping.set()
         self.join(2 * _TIMEOUT_S + _INTERVAL_S)
 
     def run(self) -> None:
-        """Look."""
+        """Take samples until stopped."""
         while not self._stopping.wait(_INTERVAL_S):
             self._samples.append(Sample(time.monotonic(), self._cpu_s(), self._metrics()))
 
     def samples(self, start_s: float, duration_s: float) -> tuple[Sample, ...]:
-        """What was seen during a run that began at `start_s` by the monotonic clock."""
+        """Return the samples of a run that started at `start_s` on the monotonic clock."""
         return tuple(
             replace(sample, at_s=sample.at_s - start_s)
             for sample in self._samples
@@ -90,7 +90,7 @@ class Sampler(threading.Thread):
 
 
 def rates(samples: Sequence[Sample], name: str) -> list[tuple[float, float]]:
-    """How fast a counter grew between looks: (seconds of the run, per second)."""
+    """Return a counter's rate between samples, as (seconds into the run, rate per second)."""
     found = []
     for before, after in pairwise(samples):
         if name in before.metrics and name in after.metrics and after.at_s > before.at_s:
@@ -100,12 +100,12 @@ def rates(samples: Sequence[Sample], name: str) -> list[tuple[float, float]]:
 
 
 def levels(samples: Sequence[Sample], name: str) -> list[tuple[float, float]]:
-    """What a gauge stood at with each look: (seconds of the run, value)."""
+    """Return a gauge's value in each sample, as (seconds into the run, value)."""
     return [(sample.at_s, sample.metrics[name]) for sample in samples if name in sample.metrics]
 
 
 def cpu_cores(samples: Sequence[Sample]) -> list[tuple[float, float]]:
-    """How many cores the server kept busy between looks."""
+    """Return the number of cores that the server used between samples."""
     return [
         (after.at_s, max(0.0, after.cpu_s - before.cpu_s) / (after.at_s - before.at_s))
         for before, after in pairwise(samples)

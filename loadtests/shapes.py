@@ -1,4 +1,4 @@
-"""How many users there are, and when: pure. Times are seconds of the run."""
+"""Load shapes, which define the number of users over time. Times are seconds into the run."""
 
 from __future__ import annotations
 
@@ -11,28 +11,28 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 Throughput: TypeAlias = "Callable[[int, int], float]"
-"""How many requests succeeded a second, from one whole second of the run to another."""
+"""Returns the successful requests per second between two whole seconds of the run."""
 
 REPORT_LAG_S = 1.0
-"""So late workers may tell what they have seen."""
+"""The maximum delay before workers report their results."""
 
 
 class Shape(Protocol):
-    """The course of a run."""
+    """Defines the number of users over the course of a run."""
 
     @property
     def warm_up_s(self) -> float:
-        """What comes before isn't held against thresholds."""
+        """The initial period that is excluded from threshold checks."""
 
     def users_at(self, run_time_s: float) -> int | None:
-        """How many users there shall be; None when the run is over."""
+        """Return the target number of users, or None when the run is over."""
 
     def observe(self, throughput: Throughput) -> None:
-        """Hear, again and again, how many requests have succeeded so far."""
+        """Receive a function that reports the throughput so far. Called periodically."""
 
 
 class ShapeName(StrEnum):
-    """The shapes, by name."""
+    """The names of the available shapes."""
 
     STEADY = "steady"
     RAMP = "ramp"
@@ -50,72 +50,72 @@ _STEP_S_MIN = 5
 
 @dataclass(frozen=True, slots=True)
 class Steady:
-    """So many users all the while; a soak is a long one."""
+    """A constant number of users. A soak test is a long steady run."""
 
     users: int
     duration_s: float
 
     @property
     def warm_up_s(self) -> float:
-        """A tenth of the run, ten seconds at most."""
+        """A tenth of the run, up to ten seconds."""
         return min(_WARM_UP_S_MAX, self.duration_s * _WARM_UP_SHARE)
 
     def users_at(self, run_time_s: float) -> int | None:
-        """The same."""
+        """Return the constant user count until the run ends."""
         return self.users if run_time_s < self.duration_s else None
 
     def observe(self, throughput: Throughput) -> None:
-        """Nothing follows from it."""
+        """Ignore the throughput."""
 
 
 @dataclass(frozen=True, slots=True)
 class Ramp:
-    """From one user to all of them, evenly."""
+    """Increases linearly from one user to `users`."""
 
     users: int
     duration_s: float
 
     @property
     def warm_up_s(self) -> float:
-        """None: growing is what is looked at."""
+        """Zero, because the ramp itself is being measured."""
         return 0.0
 
     def users_at(self, run_time_s: float) -> int | None:
-        """More and more."""
+        """Return a user count proportional to the elapsed time."""
         if run_time_s >= self.duration_s:
             return None
         return max(1, math.ceil(self.users * run_time_s / self.duration_s))
 
     def observe(self, throughput: Throughput) -> None:
-        """Nothing follows from it."""
+        """Ignore the throughput."""
 
 
 @dataclass(frozen=True, slots=True)
 class Spike:
-    """Five times as many users in the middle third."""
+    """Runs five times as many users during the middle third of the run."""
 
     users: int
     duration_s: float
 
     @property
     def warm_up_s(self) -> float:
-        """As of a steady run."""
+        """A tenth of the run, up to ten seconds."""
         return min(_WARM_UP_S_MAX, self.duration_s * _WARM_UP_SHARE)
 
     def users_at(self, run_time_s: float) -> int | None:
-        """Few, many, few."""
+        """Return the spike's user count in the middle third, and the base count otherwise."""
         if run_time_s >= self.duration_s:
             return None
         is_spike = self.duration_s / 3 <= run_time_s < 2 * self.duration_s / 3
         return self.users * (_SPIKE_FACTOR if is_spike else 1)
 
     def observe(self, throughput: Throughput) -> None:
-        """Nothing follows from it."""
+        """Ignore the throughput."""
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """A number of users, and what came of it."""
+    """A user count and the throughput measured with it."""
 
     users: int
     throughput: float
@@ -123,12 +123,11 @@ class Step:
 
 @dataclass(slots=True)
 class Knee:
-    """More and more users, step by step, until more of them bring no more: the knee lies where
-    throughput stopped growing.
+    """Adds users in steps until throughput stops growing. That saturation point is the knee.
 
     Attributes:
-        users_max: Where the search ends in any case.
-        step_s: How long each number of users is tried; its first half settles and doesn't count.
+        users_max: The user count at which the search always ends.
+        step_s: The duration of each step. The first half is a warm-up and is not measured.
     """
 
     users_max: int
@@ -143,25 +142,25 @@ class Knee:
 
     @property
     def warm_up_s(self) -> float:
-        """None: each step has its own."""
+        """Zero, because each step has a separate warm-up."""
         return 0.0
 
     @property
     def knee(self) -> Step | None:
-        """The fewest users whose throughput is as good as the best, within what counts as gain."""
+        """The step with the fewest users whose throughput is within `gain_min` of the best."""
         if not self.steps:
             return None
         best = max(step.throughput for step in self.steps)
         return next(step for step in self.steps if step.throughput * (1 + self.gain_min) >= best)
 
     def users_at(self, run_time_s: float) -> int | None:
-        """Of the step that is on."""
+        """Return the user count of the current step, advancing to the next step when due."""
         if not self._is_over and run_time_s - self._started_s >= self.step_s:
             self._end_step(run_time_s)
         return None if self._is_over else self._users
 
     def observe(self, throughput: Throughput) -> None:
-        """Keep it for the end of the step."""
+        """Store the throughput function for use at the end of the step."""
         self._throughput = throughput
 
     def _end_step(self, run_time_s: float) -> None:
@@ -174,7 +173,7 @@ class Knee:
         self._users = min(self.users_max, max(self._users + 1, int(self._users * self.growth)))
 
     def _has_stalled(self) -> bool:
-        """Two steps in a row brought nothing over the best before them."""
+        """Return whether the last two steps both failed to improve on the earlier best."""
         if len(self.steps) < 3:
             return False
         best = max(step.throughput for step in self.steps[:-2])
@@ -182,13 +181,14 @@ class Knee:
 
 
 def make_shape(name: ShapeName, users: int, duration_s: float) -> Shape:
-    """A shape by its name.
+    """Create a shape by name.
 
     Args:
-        name: Which.
-        users: Of a spike, outside of it; of a knee, where the search ends.
-        duration_s: Of the run; of a knee, of a step. A soak lasts an hour at least, a step of a
-            knee five seconds.
+        name: The shape to create.
+        users: The user count. This is the base count for a spike and the upper limit for a
+            knee.
+        duration_s: The duration of the run, or of each step for a knee. A soak lasts at least
+            an hour, and a knee step lasts at least five seconds.
     """
     match name:
         case ShapeName.STEADY:

@@ -1,7 +1,7 @@
-"""A run: Locust's master in this process, workers in processes of their own.
+"""Runs the Locust master in this process and the workers in child processes.
 
-Locust patches the standard library for its greenlets when it is imported; so this module is
-imported only by a command that runs one, before it opens any connection.
+Importing Locust monkey-patches the standard library for greenlets. Import this module only in a
+command that runs a load test, and before opening any connection.
 """
 
 from __future__ import annotations
@@ -45,10 +45,10 @@ _STOP_TIMEOUT_S = 30
 
 @dataclass(slots=True)
 class Swarm:
-    """What came of a run.
+    """The raw results of a run.
 
     Attributes:
-        start_s: When the first user began, by the monotonic clock.
+        start_s: The time at which the first user started, on the monotonic clock.
     """
 
     recording: Recording
@@ -66,10 +66,10 @@ def run_swarm(
     worker_count: int,
     show: Callable[[str], None],
 ) -> Swarm:
-    """Run users of a profile in the course of a shape; ends when the shape is over.
+    """Run the users of a profile according to a shape, and return when the shape ends.
 
     Raises:
-        LoadTestError: Workers don't start, or one ends while it is needed.
+        LoadTestError: The workers did not start, or a worker exited during the run.
     """
     (port,) = find_free(_HOST, 1)
     environment = Environment(user_classes=[PROFILES[profile]], stop_timeout=_STOP_TIMEOUT_S)
@@ -104,7 +104,7 @@ def run_swarm(
 
 
 class _Course:
-    """Follows a shape."""
+    """Drives a run according to its shape."""
 
     def __init__(
         self,
@@ -122,7 +122,7 @@ class _Course:
 
     def carry_out(self, started_at_s: float, show: Callable[[str], None]) -> Swarm:
         start_s = time.monotonic()
-        # Workers count seconds from the plan; ours begin when the first user does.
+        # Workers count seconds from the plan's start, but the report counts from the first user.
         offset_s = time.time() - started_at_s
         adaptor = _Adaptor(self._shape, start_s)
         self._environment.shape_class = adaptor
@@ -158,7 +158,7 @@ class _Course:
 
 
 class _Adaptor(LoadTestShape):
-    """Our shape in Locust's form."""
+    """Adapts a `Shape` to Locust's `LoadTestShape` interface."""
 
     def __init__(self, shape: Shape, start_s: float) -> None:
         super().__init__()  # type: ignore[no-untyped-call]
@@ -175,7 +175,7 @@ class _Adaptor(LoadTestShape):
 
 
 def _shifted(recording: Recording, offset_s: float) -> Recording:
-    """Seconds counted from the first user on."""
+    """Shift a recording so that second 0 is the start of the first user."""
     shift = int(offset_s)
     return Recording(
         {second - shift: found for second, found in recording.by_second.items()},

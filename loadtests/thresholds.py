@@ -1,20 +1,18 @@
-"""What a run has to keep, in a TOML file; it decides the exit code.
+"""The pass/fail thresholds of a load test, which are read from a TOML file.
 
-```toml
-[total]                  # all operations together
-throughput_min = 500     # successes a second
-error_share_max = 0.001
+    [total]                  # all operations together
+    throughput_min = 500     # successful requests per second
+    error_share_max = 0.001
 
-[operations.GetObject]   # any of these, for any operation
-p50_ms_max = 20
-p95_ms_max = 50
-p99_ms_max = 100
-error_share_max = 0
-throughput_min = 100
-```
+    [operations.GetObject]   # any of these limits, for any operation
+    p50_ms_max = 20
+    p95_ms_max = 50
+    p99_ms_max = 100
+    error_share_max = 0
+    throughput_min = 100
 
-An operation that is named and didn't happen is a miss: a threshold that nothing was held against
-proves nothing. Wrong bytes are a miss without being named.
+A threshold fails if its operation never ran, because an untested threshold proves nothing. A read
+that returns wrong bytes always fails the run.
 """
 
 from __future__ import annotations
@@ -36,7 +34,7 @@ TOTAL = "total"
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """For one operation; None where nothing is asked."""
+    """The limits for an operation. None disables a limit."""
 
     p50_ms_max: float | None = None
     p95_ms_max: float | None = None
@@ -47,7 +45,7 @@ class Limits:
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """One limit held against what was measured."""
+    """The result of comparing a measurement with a limit."""
 
     operation: str
     what: str
@@ -57,10 +55,10 @@ class Check:
 
 
 def read_thresholds(path: Path) -> dict[str, Limits]:
-    """Limits by operation, `TOTAL` for all together.
+    """Read the limits by operation name. The key `TOTAL` applies to all operations combined.
 
     Raises:
-        LoadTestError: The file can't be read, or says something else than limits.
+        LoadTestError: The file is unreadable or invalid.
     """
     try:
         content = read_toml(path)
@@ -93,7 +91,7 @@ def _limits(path: Path, name: str, body: Any) -> Limits:
 def check_thresholds(
     thresholds: Mapping[str, Limits], operations: Mapping[str, Operation], duration_s: float
 ) -> list[Check]:
-    """Every limit held against the operations of `duration_s` seconds."""
+    """Check every limit against the operations measured over `duration_s` seconds."""
     total = Operation()
     for operation in operations.values():
         total.add(operation)

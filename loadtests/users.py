@@ -1,7 +1,7 @@
-"""What users of the store do, as Locust users: each on keys of its own, so that every read can be
-compared with what was written.
+"""The workload profiles, implemented as Locust users.
 
-Locust patches the standard library for its greenlets: this module is imported by workers only.
+Each user works on separate keys, so that every read can be compared with the last write. Importing
+Locust monkey-patches the standard library, so only load test processes may import this module.
 """
 
 from __future__ import annotations
@@ -36,19 +36,20 @@ _PAUSE_AFTER_ERROR_S = 0.2
 
 
 class WrongBytesError(Exception):
-    """A read returned something else than what was written."""
+    """A read returned different bytes than were written."""
 
 
 class S3User(User):
-    """Base: keys with what they hold, and requests that are timed and told to Locust.
+    """Base class that tracks the content of each key and reports timed requests to Locust.
 
-    A write without an answer makes a key unsure: it is not read again before it is written anew.
+    After an unacknowledged write, a key's content is unknown, so the key is not read until it has
+    been rewritten.
     """
 
     abstract = True
     wait_time = constant(0)
     work: ClassVar[Work]
-    """Set by the worker before anybody runs."""
+    """Set by the worker before any user starts."""
 
     key_count: ClassVar[int] = 50
 
@@ -61,22 +62,22 @@ class S3User(User):
         self._write_count = 0
 
     def on_stop(self) -> None:
-        """Leave nothing behind."""
+        """Delete the user's objects and close its connection."""
         for key in list(self.held):
             self.timed("DeleteObject (cleanup)", partial(self.s3.delete, key))
         self.s3.close()
 
     def some_key(self) -> str:
-        """One of this user's keys, written or not."""
+        """Return a random key of this user. The key may not exist yet."""
         return f"{self.name}/{self.choose.randrange(self.key_count):04}"
 
     def next_content(self, size_bytes: int) -> Written:
-        """What no write of this user has written before."""
+        """Return content that differs from all of this user's earlier writes."""
         self._write_count += 1
         return Written(self._write_count, size_bytes)
 
     def timed(self, name: str, send: Callable[[], _T], size_bytes: int = 0) -> _T | None:
-        """Send a request, and tell how it went; None if it failed."""
+        """Send a request and report it to Locust. Returns None if the request failed."""
         started_s = time.perf_counter()
         error: Exception | None = None
         result = None
@@ -97,7 +98,7 @@ class S3User(User):
         return result
 
     def put(self, key: str, size_bytes: int) -> None:
-        """Write a key anew."""
+        """Write new content to a key."""
         content = self.next_content(size_bytes)
         body = content.body(key)
         self.held.pop(key, None)
@@ -105,13 +106,13 @@ class S3User(User):
             self.held[key] = content
 
     def get(self, key: str) -> None:
-        """Read a key, and compare every byte; a key that holds nothing is written first."""
+        """Read a key and verify every byte. Does nothing if the key's content is unknown."""
         content = self.held.get(key)
         if content is not None:
             self.timed("GetObject", lambda: self._read(key, content), content.size_bytes)
 
     def get_range(self, key: str) -> None:
-        """Read some of the bytes of a key, and compare them; a key that holds nothing is left."""
+        """Read and verify a random byte range. Does nothing if the key's content is unknown."""
         content = self.held.get(key)
         if content is not None:
             first = self.choose.randrange(content.size_bytes)
@@ -137,17 +138,17 @@ class S3User(User):
         return True
 
     def head(self, key: str) -> None:
-        """Ask for a key's headers."""
+        """Send a HEAD request for a key that is known to exist."""
         if key in self.held:
             self.timed("HeadObject", lambda: self.s3.head(key))
 
     def delete(self, key: str) -> None:
-        """Remove a key."""
+        """Delete a key that is known to exist."""
         if self.held.pop(key, None) is not None:
             self.timed("DeleteObject", lambda: self.s3.delete(key))
 
     def get_or_put(self, size_bytes: int) -> None:
-        """Read one of the keys, or write it if it holds nothing."""
+        """Read a random key, or write the key if its content is unknown."""
         key = self.some_key()
         if key in self.held:
             self.get(key)
@@ -156,59 +157,61 @@ class S3User(User):
 
 
 class SmallObjects(S3User):
-    """Objects of 1 KiB: as many writes as reads, some looks, some deletes."""
+    """Works on 1 KiB objects, with equal numbers of writes and reads and a few HEADs and
+    deletes.
+    """
 
     @task(4)
     def write(self) -> None:
-        """Write."""
+        """Write a random key."""
         self.put(self.some_key(), _KIB)
 
     @task(4)
     def read(self) -> None:
-        """Read."""
+        """Read a random key."""
         self.get_or_put(_KIB)
 
     @task(1)
     def look(self) -> None:
-        """Look."""
+        """Send a HEAD request for a random key."""
         self.head(self.some_key())
 
     @task(1)
     def remove(self) -> None:
-        """Remove."""
+        """Delete a random key."""
         self.delete(self.some_key())
 
 
 class LargeObjects(S3User):
-    """Objects of 8 MiB, read three times as often as written, whole or in part."""
+    """Works on 8 MiB objects, with three full or ranged reads for every write."""
 
     key_count = 4
 
     @task(1)
     def write(self) -> None:
-        """Write."""
+        """Write a random key."""
         self.put(self.some_key(), 8 * _MIB)
 
     @task(2)
     def read(self) -> None:
-        """Read."""
+        """Read a random key."""
         self.get_or_put(8 * _MIB)
 
     @task(1)
     def read_range(self) -> None:
-        """Read a part."""
+        """Read a byte range of a random key."""
         self.get_range(self.some_key())
 
 
 class Multipart(S3User):
-    """Uploads in three parts, each read back whole."""
+    """Runs three-part multipart uploads and reads each object back."""
 
     key_count = 3
     part_sizes_bytes: ClassVar[tuple[int, ...]] = (5 * _MIB, 5 * _MIB, _MIB)
 
     @task
     def upload(self) -> None:
-        """Upload, and read back."""
+        """Upload an object in parts and verify its content."""
         key = self.some_key()
         content = self.next_content(sum(self.part_sizes_bytes))
         body = content.body(key)
@@ -240,18 +243,18 @@ class Multipart(S3User):
 
 
 class Listing(S3User):
-    """Pages of keys under a prefix, whole and folded at a delimiter, over 200 keys a user."""
+    """Lists 200 keys per user, with and without a delimiter."""
 
     key_count = 200
 
     def on_start(self) -> None:
-        """Have something to list."""
+        """Upload the objects to list."""
         for number in range(self.key_count):
             self.put(f"{self.name}/{number % 10}/{number:04}", 16)
 
     @task(3)
     def list_all(self) -> None:
-        """List this user's keys, which must be exactly those it wrote."""
+        """List this user's keys and verify that they match the keys written."""
         self.timed("ListObjectsV2", self._list_all)
 
     def _list_all(self) -> bool:
@@ -264,63 +267,64 @@ class Listing(S3User):
 
     @task(1)
     def list_folders(self) -> None:
-        """List what lies under the first delimiter."""
+        """List the common prefixes up to the first delimiter."""
         self.timed(
             "ListObjectsV2 (folders)", lambda: self.s3.list_keys(f"{self.name}/", delimiter="/")
         )
 
 
 class Mixed(S3User):
-    """Of 20 requests 14 reads, 4 of them of a part, 5 writes and 1 delete, of sizes as stores see
-    them.
+    """A mixed workload with a realistic distribution of object sizes.
+
+    Every 20 requests comprise, on average, 10 full reads, 4 ranged reads, 5 writes and a delete.
     """
 
     sizes_bytes: ClassVar[tuple[int, ...]] = (_KIB, 16 * _KIB, 64 * _KIB, 256 * _KIB, _MIB)
     weights: ClassVar[tuple[int, ...]] = (40, 25, 20, 10, 5)
 
     def some_size(self) -> int:
-        """A size, small ones more often."""
+        """Return a random object size, weighted towards small objects."""
         return self.choose.choices(self.sizes_bytes, self.weights)[0]
 
     @task(10)
     def read(self) -> None:
-        """Read."""
+        """Read a random key."""
         self.get_or_put(self.some_size())
 
     @task(4)
     def read_range(self) -> None:
-        """Read a part."""
+        """Read a byte range of a random key."""
         self.get_range(self.some_key())
 
     @task(5)
     def write(self) -> None:
-        """Write."""
+        """Write a random key."""
         self.put(self.some_key(), self.some_size())
 
     @task(1)
     def remove(self) -> None:
-        """Remove."""
+        """Delete a random key."""
         self.delete(self.some_key())
 
 
 class OverwriteHeavy(S3User):
-    """The same five keys written again and again, and read in between."""
+    """Overwrites the same five keys repeatedly, with occasional reads."""
 
     key_count = 5
 
     @task(4)
     def write(self) -> None:
-        """Write."""
+        """Overwrite a random key."""
         self.put(self.some_key(), self.choose.choice((_KIB, 32 * _KIB)))
 
     @task(1)
     def read(self) -> None:
-        """Read."""
+        """Read a random key."""
         self.get_or_put(_KIB)
 
 
 class Versioned(S3User):
-    """Versions of ten keys: each is read by its id, the newest without; old ones are deleted."""
+    """Writes versions of ten keys, reads them with and without IDs, and deletes old versions."""
 
     key_count = 10
     versions_kept: ClassVar[int] = 5
@@ -331,7 +335,7 @@ class Versioned(S3User):
 
     @task(2)
     def write(self) -> None:
-        """Write a version; drop the oldest of many."""
+        """Write a version, and delete the oldest version if the key has too many."""
         key = self.some_key()
         content = self.next_content(4 * _KIB)
         body = content.body(key)
@@ -348,7 +352,7 @@ class Versioned(S3User):
 
     @task(3)
     def read(self) -> None:
-        """Read some version by its id."""
+        """Read a random version by ID."""
         key = self.some_key()
         if versions := self.versions.get(key):
             version_id, content = self.choose.choice(versions)
@@ -360,11 +364,11 @@ class Versioned(S3User):
 
     @task(2)
     def read_newest(self) -> None:
-        """Read without an id."""
+        """Read the current version of a random key."""
         self.get(self.some_key())
 
     def on_stop(self) -> None:
-        """Leave nothing behind."""
+        """Delete the user's versions and close its connection."""
         for key, versions in self.versions.items():
             for version_id, _ in versions:
                 self.timed(
@@ -375,7 +379,7 @@ class Versioned(S3User):
 
 
 class Locked(S3User):
-    """Versions with tags and a retention: nobody deletes one who doesn't say that he may."""
+    """Writes tagged versions under governance retention, and checks that the lock is enforced."""
 
     key_count = 10
     versions_max: ClassVar[int] = 50
@@ -386,7 +390,7 @@ class Locked(S3User):
 
     @task(2)
     def write(self) -> None:
-        """Write a locked version; delete the oldest of many, as who may."""
+        """Write a locked version. If there are too many, delete the oldest with a bypass."""
         key = self.some_key()
         content = self.next_content(4 * _KIB)
         body = content.body(key)
@@ -407,7 +411,7 @@ class Locked(S3User):
 
     @task(2)
     def read(self) -> None:
-        """Read some version."""
+        """Read a random version."""
         if self.versions:
             key, version_id, content = self.choose.choice(self.versions)
             self.timed(
@@ -418,7 +422,7 @@ class Locked(S3User):
 
     @task(1)
     def read_tags(self) -> None:
-        """Read the tags of some version, which must be its own."""
+        """Read and verify the tags of a random version."""
         if self.versions:
             self.timed(
                 "GetObjectTagging", partial(self._read_tags, self.choose.choice(self.versions))
@@ -432,7 +436,7 @@ class Locked(S3User):
 
     @task(1)
     def delete_in_vain(self) -> None:
-        """Try to delete a locked version, which must be refused."""
+        """Try to delete a locked version, and verify that the request is denied."""
         if self.versions:
             key, version_id, _ = self.choose.choice(self.versions)
             self.timed("DeleteObject (refused)", lambda: self._delete_in_vain(key, version_id))
@@ -451,15 +455,17 @@ class Locked(S3User):
         self.timed(name, lambda: self.s3.delete(key, version_id, bypasses_governance=True))
 
     def on_stop(self) -> None:
-        """Leave nothing behind."""
+        """Delete the user's versions and close its connection."""
         for key, version_id, _ in self.versions:
             self._remove("DeleteObject (cleanup)", key, version_id)
         self.s3.close()
 
 
 class Contended(S3User):
-    """All users add lines to the same three objects, by conditional writes: each reads one, and
-    writes it with a line more if nobody was faster. No line that was acknowledged may be missing.
+    """All users append lines to three shared objects with conditional writes.
+
+    Each user reads an object and writes it back with an extra line, unless another user wrote
+    first. No acknowledged line may be lost.
     """
 
     lines_max: ClassVar[int] = 200
@@ -467,11 +473,11 @@ class Contended(S3User):
     def __init__(self, environment: Environment) -> None:
         super().__init__(environment)
         self.added: dict[str, tuple[int, set[str]]] = {}
-        """The lines of this user, by key: those of the newest generation that it has seen."""
+        """For each key, the latest generation that this user wrote to and the lines it added."""
 
     @task
     def add(self) -> None:
-        """Read, and write with a line more."""
+        """Read a shared object and try to append a line."""
         key = f"shared/{self.choose.randrange(3)}"
         found = self.timed("GetObject", lambda: self._read_lines(key))
         if found is None:
@@ -489,7 +495,7 @@ class Contended(S3User):
             self.added[key] = (generation, {line} | (own if newest == generation else set()))
 
     def _write(self, key: str, body: bytes, condition: dict[str, str]) -> bool:
-        """False if somebody was faster."""
+        """Send a conditional write. Returns False if another user wrote first."""
         try:
             self.s3.put(key, body, condition)
         except S3Error as error:

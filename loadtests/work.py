@@ -1,4 +1,4 @@
-"""What the users of one worker share, and what is told to the master of it."""
+"""The state that a worker's users share, and the recording that is sent to the master."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ if TYPE_CHECKING:
     from rucket_platform.clients.connection import Connection
 
 MESSAGE_KEY = "rucket_recording"
-"""Where a worker's recording lies in its reports to Locust's master."""
+"""The key of the recording in a worker's reports to the Locust master."""
 
 WRONG_BYTES = "WrongBytes"
-"""The error of a read that returned something else than what was written."""
+"""The error code for a read that returned different bytes than were written."""
 
 
 @dataclass(slots=True)
 class Work:
-    """What the users of this worker share."""
+    """The state shared by all users of a worker."""
 
     connection: Connection
     bucket: str
@@ -27,6 +27,6 @@ class Work:
     recording: Recording = field(default_factory=Recording)
 
     def take_recording(self) -> Recording:
-        """What was recorded since the last time."""
+        """Return the recording since the previous call, and start a new recording."""
         taken, self.recording = self.recording, Recording()
         return taken

@@ -1,4 +1,4 @@
-"""A worker: a process full of users, `python -m loadtests.worker NUMBER`, its plan on stdin."""
+"""A worker process that runs users: `python -m loadtests.worker NUMBER`, with its plan on stdin."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from loadtests.users import PROFILES, S3User, WrongBytesError
 from loadtests.work import MESSAGE_KEY, WRONG_BYTES, Work
 
 OUTSIDE_REQUESTS = "(outside requests)"
-"""The operation of what a user does between its requests: it is there when that fails."""
+"""The operation name for errors that a user raises between requests."""
 
 
 def main() -> None:
-    """Run users until the master says that it is enough, or is gone."""
+    """Run users until the master stops the worker or disappears."""
     plan = Plan.from_json(sys.stdin.read())
     number = int(sys.argv[1])
     work = Work(plan.connection(number), plan.bucket, plan.started_at_s)
@@ -29,14 +29,14 @@ def main() -> None:
     environment = Environment(user_classes=[PROFILES[plan.profile]])
 
     listen(environment, work)
-    # The search for a knee waits for what workers tell; three seconds are too late for it.
+    # The knee search depends on worker reports, and Locust's default of three seconds is too slow.
     runners.WORKER_REPORT_INTERVAL = REPORT_LAG_S / 2
     runner = environment.create_worker_runner("127.0.0.1", plan.master_port)
     runner.greenlet.join()
 
 
 def listen(environment: Environment, work: Work) -> None:
-    """Take note of what the users of an environment do, and let the master know of it."""
+    """Register listeners that record the users' requests and report them to the master."""
 
     def second() -> int:
         return int(time.time() - work.started_at_s)

@@ -1,4 +1,4 @@
-"""`python -m loadtests.bench`: measure, print, and write a report when all went well."""
+"""Entry point of `python -m loadtests.bench`. Writes a report only if all runs succeed."""
 
 import shlex
 import sys
@@ -35,7 +35,7 @@ FILE_WIDTH = 160
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run the benchmark; return the exit code."""
+    """Run the benchmark and return the exit code."""
     options = parse_options(arguments)
     console = Console()
     if not console.is_terminal:
@@ -62,7 +62,7 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def _chain(error: BaseException | None) -> list[BaseException]:
-    """The first error, then those of cleaning up after it."""
+    """Return the original error, followed by any errors raised during cleanup."""
     found: list[BaseException] = []
     while error is not None:
         if isinstance(error, EndpointError | LoadError):
@@ -108,7 +108,7 @@ def _bench(options: Options, command: str, messages: Console) -> Report:
 
 @contextmanager
 def _progress(messages: Console) -> Iterator[Callable[[str], None]]:
-    """The progress display: one line on a terminal, in a file one for each workload."""
+    """Show progress as a status line on a terminal, or otherwise as a line per workload."""
     if messages.is_terminal:
         with messages.status("starting") as status:
             yield status.update
@@ -142,7 +142,7 @@ def _limits(target: Store, options: Options, progress: Callable[[str], None]) ->
 
 
 def _contestants(options: Options, stack: ExitStack) -> tuple[list[Contestant], dict[str, str]]:
-    """Open all stores, the target first; `stack` removes their buckets."""
+    """Open all stores, starting with the target. `stack` deletes their buckets on exit."""
     pids = dict(options.pids)
     target = options.target
     for endpoint in (target, *options.peers):
@@ -156,7 +156,8 @@ def _contestants(options: Options, stack: ExitStack) -> tuple[list[Contestant], 
         store = Store(endpoint, options.kept_bucket)
         servers[store.name] = store.open()
         if endpoint is options.target or endpoint in options.peers:
-            stack.callback(store.close)  # an own Rucket's data goes with its directory
+            # A server that the benchmark started is cleaned up by deleting its directory.
+            stack.callback(store.close)
         pid = pids.get(store.name)
         contestants.append(Contestant(store, ProcessTree(pid) if pid is not None else None))
     return contestants, servers
@@ -182,7 +183,7 @@ def _figures(
 
 
 def _without_secrets(arguments: Sequence[str]) -> str:
-    """The command for the report; keys are left out."""
+    """Return the command line for the report, with credentials redacted."""
     shown = [
         one.partition(",")[0] + ",…,…" if one.count(",") == 2 and "://" in one else one
         for one in arguments

@@ -1,4 +1,4 @@
-"""The benchmark's command line. Pure."""
+"""Parses the benchmark's command line."""
 
 import argparse
 import re
@@ -24,7 +24,7 @@ started for the run (its settings can be changed by RUCKET__SECTION__FIELD in th
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """The workloads, their duration, and the files of the report."""
+    """The benchmark's options: servers, workloads, durations and output files."""
 
     target: Endpoint | None
     peers: tuple[Endpoint, ...]
@@ -47,7 +47,7 @@ class Options:
 
 
 def parse_options(arguments: Sequence[str]) -> Options:
-    """Read the command line; ends the program with a message when it is wrong."""
+    """Parse the command line. Exits with an error message if the arguments are invalid."""
     parser = _parser()
     found = parser.parse_args(arguments)
     options = Options(
@@ -81,10 +81,10 @@ def parse_options(arguments: Sequence[str]) -> Options:
 
 
 def parse_size(text: str) -> int:
-    """Read `64KiB`, `1 MiB` or a plain number of bytes.
+    """Parse a size such as `64KiB`, `1 MiB` or a plain number of bytes.
 
     Raises:
-        ValueError: It is no size, or a larger one than a single PUT is measured with.
+        ValueError: The size is malformed, zero or larger than `SIZE_BYTES_MAX`.
     """
     match = re.fullmatch(r"(\d+)\s*([A-Za-z]*)", text.strip())
     if match is None or match[2] not in SIZE_UNITS:
@@ -96,7 +96,7 @@ def parse_size(text: str) -> int:
 
 
 def format_size(size_bytes: int) -> str:
-    """Write a size as `parse_size` reads it, in the largest unit that divides it."""
+    """Format a size for `parse_size`, using the largest unit that divides it evenly."""
     for unit in ("MiB", "KiB"):
         if size_bytes % SIZE_UNITS[unit] == 0:
             return f"{size_bytes // SIZE_UNITS[unit]} {unit}"

@@ -1,4 +1,4 @@
-"""Workloads of one boto3 client, one request after the other: most of the time is boto3's own."""
+"""Workloads of a single sequential boto3 client. Most of the measured time is spent in boto3."""
 
 import time
 from collections.abc import Callable
@@ -22,23 +22,23 @@ Operation = Callable[[int], int]
 
 @dataclass(frozen=True, slots=True)
 class Boto3Requests:
-    """PUT, GET, HEAD or DELETE of objects of one size by one client."""
+    """Sends PUT, GET, HEAD or DELETE requests for objects of a fixed size from a single client."""
 
     method: str
     size_bytes: int
 
     @property
     def name(self) -> str:
-        """The name in the report."""
+        """The workload's name in the report."""
         return f"boto3 {self.method} {format_size(self.size_bytes)}"
 
     def prepare(self, store: Store) -> None:
-        """Put the objects that are read."""
+        """Upload the objects for a GET or HEAD workload."""
         if self.method in ("GET", "HEAD"):
             store.seed(self._read_prefix, READ_POOL_COUNT, self.size_bytes)
 
     def stage(self, store: Store) -> Staged:
-        """Make the client, and the objects when they are to be deleted."""
+        """Create the client. For a DELETE workload, also upload the objects to delete."""
         prefix = store.new_prefix("boto3")
         if self.method == "DELETE":
             store.seed(prefix, POOL_COUNT, self.size_bytes)

@@ -1,6 +1,4 @@
-"""Limits of the client: its own time for a request, the rate that no store could exceed with it,
-and a profile of that time.
-"""
+"""Detects and profiles workloads whose throughput is limited by the client's CPU time."""
 
 import cProfile
 import pstats
@@ -19,14 +17,15 @@ FUNCTION_COUNT = 6
 
 @dataclass(frozen=True, slots=True)
 class ClientLimit:
-    """One workload whose client is near its own limit.
+    """A workload in which the client is close to being the bottleneck.
 
     Attributes:
-        client_cpu_us: the client's CPU time for a request.
-        per_second_max: its rate if servers took no time, on a core of its own.
-        reached: the target's rate, as a share of that.
-        ratios_max: by peer, the greatest possible ratio of the target to it.
-        functions: where the client's time goes, largest first, as text.
+        client_cpu_us: The client's CPU time per request.
+        per_second_max: The rate that the client would reach on a dedicated core if the server
+            took no time.
+        reached: The target's rate as a fraction of `per_second_max`.
+        ratios_max: The highest possible ratio of the target's rate to each peer's rate.
+        functions: The client functions that use the most time, in descending order.
     """
 
     workload: str
@@ -38,7 +37,7 @@ class ClientLimit:
 
 
 def near_limits(summaries: Sequence[Summary], target: str) -> list[ClientLimit]:
-    """The workloads in which the target reaches half or more of the client's limit."""
+    """Return the workloads in which the target reaches at least half of the client's limit."""
     found = []
     for ours in summaries:
         per_second_max = US / ours.client_cpu_us_per_unit
@@ -63,10 +62,10 @@ def near_limits(summaries: Sequence[Summary], target: str) -> list[ClientLimit]:
 
 
 def profile_client(workload: Workload, store: Store, seconds: float) -> tuple[str, ...]:
-    """A profile of the client's time in one more run, which counts for nothing else.
+    """Profile the client during an extra run that is excluded from the results.
 
-    Waiting is left out. The profiler makes calls of Python dearer than they are, so the shares tell
-    which functions matter, not how much.
+    Time spent waiting is omitted. The profiler inflates the cost of Python calls, so the
+    percentages only indicate which functions matter.
     """
     staged = workload.stage(store)
     profile = cProfile.Profile()

@@ -1,8 +1,7 @@
-"""A cluster when a node dies, when one is lost for good, and beside a single node:
-`python -m loadtests.bench.cluster`.
+"""Benchmark a cluster: failover time, repair after a node loss, and throughput against one node.
 
-All run on this machine and share its processors and its disk. Users try again at another node when
-one fails them.
+All nodes run on this machine and share its CPUs and disk. Clients retry failed requests on another
+node.
 """
 
 import argparse
@@ -50,7 +49,7 @@ class Part(StrEnum):
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Measure, print, and write a report when all went well; however it ends, no node is left."""
+    """Run the benchmark and write a report if it succeeds. All nodes are stopped on exit."""
     return run_command(_parser(), arguments)
 
 
@@ -112,10 +111,10 @@ def _bench(options: argparse.Namespace, command: str, say: Callable[[str], None]
 
 
 def _check_room(folder: Path, stored_bytes: int) -> None:
-    """See, before a long run, that there is room for its data.
+    """Check that there is enough free space before starting a long run.
 
     Raises:
-        EndpointError: There isn't.
+        EndpointError: There is too little free space.
     """
     free_mib, wanted_mib = shutil.disk_usage(folder).free // MIB, stored_bytes * ROOM_SHARE // MIB
     if free_mib < wanted_mib:

@@ -1,4 +1,4 @@
-"""Deaths of a cluster's nodes, which come back, as users see them."""
+"""Measures how a node crash and restart affects clients."""
 
 import time
 
@@ -13,7 +13,7 @@ CALM_S = 1.0
 def measure_deaths(
     members: Members, store: Store, role: str, death_count: int, user_count: int
 ) -> Deaths:
-    """Kill a node of a role again and again; each is back before the next one dies."""
+    """Repeatedly kill a node with the given role, restarting it before the next kill."""
     longest_s = []
     failed = lost = 0
     for _ in range(death_count):

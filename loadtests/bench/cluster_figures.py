@@ -1,4 +1,4 @@
-"""The figures of a measured cluster. Pure."""
+"""Result types and statistics for the cluster benchmark."""
 
 import math
 from collections import defaultdict
@@ -16,12 +16,12 @@ SLOWER_MAX = 2.0
 
 @dataclass(frozen=True, slots=True)
 class Deaths:
-    """The effects of several deaths of the same kind on users.
+    """The effect on clients of repeatedly killing a node with the same role.
 
     Attributes:
-        longest_write_s: of each death, the longest write, all tries included.
-        failed_try_count: of reads and writes; their users tried again.
-        lost_request_count: requests that failed until their users lost patience.
+        longest_write_s: The slowest write after each kill, including its retries.
+        failed_try_count: The number of read and write attempts that failed.
+        lost_request_count: The number of requests that still failed when the client gave up.
     """
 
     whose: str
@@ -31,43 +31,46 @@ class Deaths:
 
     @property
     def p50_s(self) -> float:
-        """Of the longest writes."""
+        """The median of `longest_write_s`."""
         return percentile(self.longest_write_s, 0.5)
 
     @property
     def p99_s(self) -> float:
-        """Of the longest writes."""
+        """The 99th percentile of `longest_write_s`."""
         return percentile(self.longest_write_s, 0.99)
 
     @property
     def is_as_aimed(self) -> bool:
-        """Whether hardly any user waited for long, and none in vain."""
+        """Whether the p99 write time met the goal and every request eventually succeeded."""
         return self.p99_s <= WAIT_S_MAX and not self.lost_request_count
 
 
 class Remedy(StrEnum):
-    """The remedy for a node that is lost for good."""
+    """The response to the permanent loss of a node."""
 
     REPLACED = "replaced"
-    """Another one takes its place, with its name and an empty disk."""
+    """A new node with the same name and an empty disk replaces the lost node."""
 
     REMOVED = "removed"
-    """The others go on without it."""
+    """The cluster continues without the lost node."""
 
 
 @dataclass(frozen=True, slots=True)
 class Loss:
-    """A node that was lost for good while users went on.
+    """The measurements of a permanent node loss under load.
 
     Attributes:
-        member_count: nodes, the lost one included.
-        failed_after_s: from its last word until the others took it for failed.
-        whole_after_s: from the remedy until every node had all its copies and fragments.
-        size_bytes: of the data that nodes got from each other for that.
-        before_p99_ms, during_p99_ms: of the users' requests, by method.
-        course: seconds since the remedy, with the bytes got until then.
-        waits: seconds since the remedy, with the p99 in ms of the requests that ended in that
-            second, by method.
+        member_count: The number of nodes, including the lost node.
+        failed_after_s: Time from when the node stopped responding until its peers marked it
+            failed.
+        whole_after_s: Time from the remedy until every node held all its replicas and
+            fragments.
+        size_bytes: The amount of data transferred between nodes for the repair.
+        before_p99_ms, during_p99_ms: The p99 client latency before and during the repair, by
+            method.
+        course: The repair's progress, as (seconds since the remedy, total bytes transferred).
+        waits: The p99 latency over time for each method, as (seconds since the remedy,
+            milliseconds).
     """
 
     remedy: Remedy
@@ -82,21 +85,21 @@ class Loss:
 
     @property
     def mb_per_second(self) -> float:
-        """The rate at which nodes got data."""
+        """The repair throughput in MB/s."""
         return self.size_bytes / self.whole_after_s / MB
 
     def slower(self, method: str) -> float:
-        """How many times as long requests take meanwhile."""
+        """Return the ratio of the p99 latency during the repair to the p99 latency before it."""
         return self.during_p99_ms[method] / self.before_p99_ms[method]
 
     @property
     def is_as_aimed(self) -> bool:
-        """Whether users hardly notice."""
+        """Whether the slowdown of reads and writes stayed below `SLOWER_MAX`."""
         return all(self.slower(method) < SLOWER_MAX for method in (READ, WRITE))
 
 
 def p99_ms(requests: Sequence[Request]) -> dict[str, float]:
-    """By method; there has to be one of each."""
+    """Return the p99 latency by method. `requests` must include both reads and writes."""
     return {
         method: percentile([one.duration_s for one in requests if one.method == method], 0.99)
         * 1000
@@ -107,7 +110,7 @@ def p99_ms(requests: Sequence[Request]) -> dict[str, float]:
 def waits_by_second(
     requests: Sequence[Request], since_s: float
 ) -> dict[str, tuple[tuple[int, float], ...]]:
-    """The p99 in ms of all that ended in a second, by method and second since a moment."""
+    """Return the p99 latency in ms for each method and each second after `since_s`."""
     found: dict[str, dict[int, list[float]]] = {READ: defaultdict(list), WRITE: defaultdict(list)}
     for one in requests:
         found[one.method][math.floor(one.ended_s - since_s)].append(one.duration_s)

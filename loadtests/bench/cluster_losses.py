@@ -1,4 +1,4 @@
-"""Loss of a cluster's node for good: how soon the others know, and have all copies again."""
+"""Measures how quickly a cluster detects a permanently lost node and restores redundancy."""
 
 import math
 import time
@@ -19,7 +19,7 @@ LARGE_BYTES = MIB
 PUT_AT_ONCE = 512
 COPY_COUNT = 3
 DATA_FRAGMENT_COUNTS = {3: 1, 4: 2, 5: 3}
-"""By the number of nodes; three keep copies of everything."""
+"""The number of data fragments by cluster size. A three-node cluster replicates all objects."""
 
 CALM_S = 1.0
 WATCH_PAUSE_S = 0.5
@@ -30,14 +30,14 @@ WHOLE_TIMEOUT_S = 1_800.0
 
 
 class Stored(NamedTuple):
-    """Objects such that each node keeps as many bytes of small ones as of large ones."""
+    """Object counts for which each node stores equal amounts of small and large objects."""
 
     small_count: int
     large_count: int
 
 
 def plan_objects(member_count: int, node_bytes: int) -> Stored:
-    """The objects to put so that each node keeps about `node_bytes`."""
+    """Return the number of objects to upload so that each node stores about `node_bytes`."""
     half = node_bytes / 2
     return Stored(
         small_count=math.ceil(half * member_count / COPY_COUNT / SMALL_BYTES),
@@ -46,10 +46,10 @@ def plan_objects(member_count: int, node_bytes: int) -> Stored:
 
 
 def fill(members: Members, store: Store, node_bytes: int) -> None:
-    """Have each node keep about so many bytes of objects.
+    """Upload objects until each node stores about `node_bytes`.
 
     Raises:
-        LoadError: The cluster refuses one, or takes too long.
+        LoadError: An upload failed or took too long.
     """
     stored = plan_objects(len(members.targets), node_bytes)
     for count, size_bytes in (
@@ -69,18 +69,18 @@ def measure_loss(
     user_count: int,
     seconds: float,
 ) -> Loss:
-    """Lose a follower, apply a remedy, and wait until no copy is missing.
+    """Destroy a follower, apply a remedy and wait until redundancy is restored.
 
     Args:
-        members: the nodes of a filled cluster.
-        store: of the users.
-        remedy: for the lost node.
-        node_bytes: of the objects on each node.
-        user_count: users who write and read all the time.
-        seconds: how long to watch them before.
+        members: The nodes of a cluster that has been filled with data.
+        store: The store that the clients use.
+        remedy: Whether to replace or remove the lost node.
+        node_bytes: The amount of object data on each node.
+        user_count: The number of clients that write and read throughout.
+        seconds: The duration of the baseline measurement before the loss.
 
     Raises:
-        LoadError: A user got a wrong answer, or copies stay missing.
+        LoadError: A client received an incorrect response, or the repair did not finish.
     """
     members.await_caught_up()
     with ClusterUsers(store, user_count) as users:
@@ -106,7 +106,7 @@ def measure_loss(
             members.start(number)
             users.spread(range(len(members.targets)))
         else:
-            # Lost fragments have no other place: their objects are written anew.
+            # No spare node can take the lost fragments, so their objects are re-encoded.
             mending, expected_bytes = others, node_bytes // 2
             got_before = _fetched_bytes(members, others)
             members.remove(number)
@@ -147,9 +147,10 @@ def _await_whole(
     got_before: int,
     expected_bytes: int,
 ) -> tuple[tuple[float, int], ...]:
-    """Watch nodes until nothing has lacked for a while; returns up to the moment when that began.
+    """Poll the nodes until no blob has been missing for `SETTLED_S`, and return the progress.
 
-    A node that has just started lacks nothing, as far as it knows: it has to have got something.
+    The returned progress excludes the settling period. A node that has just started reports no
+    missing blobs, so a minimum amount of data must also have been fetched.
     """
     course = [(0.0, 0)]
     while True:

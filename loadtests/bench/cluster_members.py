@@ -1,4 +1,4 @@
-"""A cluster on this machine, for a benchmark alone, whose nodes can be lost."""
+"""Runs a local benchmark cluster whose nodes can be killed, frozen and removed."""
 
 import re
 import signal
@@ -33,11 +33,11 @@ MISSING = "rucket_repair_missing_blobs"
 
 
 class Lacking(NamedTuple):
-    """The nodes' metrics on the copies and fragments that they should have.
+    """Repair metrics, summed over a set of nodes.
 
     Attributes:
-        fetched_bytes: from other nodes so far.
-        missing_count: of copies and fragments known to be missing.
+        fetched_bytes: The bytes fetched from other nodes so far.
+        missing_count: The number of replicas and fragments that are known to be missing.
     """
 
     fetched_bytes: int
@@ -45,14 +45,14 @@ class Lacking(NamedTuple):
 
 
 class Members:
-    """A running cluster."""
+    """Controls the nodes of a running cluster."""
 
     def __init__(self, cluster: OwnServers) -> None:
         self._cluster = cluster
         self.targets = list(cluster.start())
 
     def endpoint(self) -> Endpoint:
-        """All of them as one store."""
+        """Return an endpoint that spreads connections over all nodes."""
         joint = joint_target(self.targets)
         account = joint.accounts[0]
         first, *others = [server.plan.settings.port for server in self._cluster.servers]
@@ -68,11 +68,11 @@ class Members:
         )
 
     def others(self, number: int) -> tuple[int, ...]:
-        """The numbers of all but one."""
+        """Return the numbers of all nodes except `number`."""
         return tuple(other for other in range(len(self.targets)) if other != number)
 
     def find(self, role: str) -> int:
-        """The number of the first node with that role."""
+        """Return the number of the first node with the given role."""
         records = view_members(self.targets)
         return next(number for number, record in enumerate(records) if record.role == role)
 
@@ -81,7 +81,7 @@ class Members:
         kill_group(self.targets[number].pids[0])
 
     def silence(self, number: int) -> None:
-        """Cut a node off, as a machine that is gone: connections get no answer."""
+        """Freeze a node so that its connections hang, as if its machine had disappeared."""
         for process in processes_of(self.targets[number].pids[0], Role.GROUP):
             try:
                 process.send_signal(signal.SIGSTOP)
@@ -89,21 +89,21 @@ class Members:
                 continue
 
     def lose_data(self, number: int) -> None:
-        """Remove all data of a node that doesn't run."""
+        """Delete all data of a stopped node."""
         self._cluster.servers[number].lose_data()
 
     def start(self, number: int) -> None:
-        """Run it until it is ready."""
+        """Start a node and wait until it is ready."""
         self.targets[number] = self._cluster.servers[number].start()
 
     def remove(self, number: int) -> None:
-        """Have the others go on without it: it won't come back."""
+        """Remove a node from the cluster as permanently lost."""
         name = self._cluster.servers[number].plan.name
         asked = self.targets[self.others(number)[0]]
         AdminClient(asked.connection()).remove_node(name, is_lost=True)
 
     def await_failed(self, number: int) -> None:
-        """Return when another node takes this one for failed, as `list-nodes` shows."""
+        """Wait until a peer reports the node as failed, as shown by `list-nodes`."""
         name = self._cluster.servers[number].plan.name
         admin = AdminClient(self.targets[self.others(number)[0]].connection())
 
@@ -116,7 +116,7 @@ class Members:
         wait_until(has_failed, timeout_s=FAILED_TIMEOUT_S, what=f"the others to miss {name}")
 
     def await_caught_up(self) -> None:
-        """Return when no node is away or behind."""
+        """Wait until all nodes are reachable and up to date."""
 
         def are_all_there() -> bool:
             try:
@@ -130,7 +130,7 @@ class Members:
         wait_until(are_all_there, timeout_s=CAUGHT_UP_TIMEOUT_S, what="all members to be there")
 
     def lacking(self, numbers: Sequence[int]) -> Lacking | None:
-        """The missing copies of these nodes together; None while one has no metrics."""
+        """Return the combined repair metrics of the nodes, or None if any node has none yet."""
         found = []
         for number in numbers:
             try:
@@ -146,7 +146,7 @@ class Members:
 
 
 def read_lacking(metrics: str) -> Lacking | None:
-    """The missing copies of a node, from its metrics; None if it hasn't looked yet."""
+    """Parse a node's repair metrics. Returns None before the node's first repair scan."""
     found = [
         re.search(rf"^{name}(?:{{[^}}]*}})? (\S+)$", metrics, re.MULTILINE)
         for name in (FETCHED, MISSING)
@@ -163,13 +163,13 @@ def running_members(
     settings: Mapping[str, Mapping[str, SettingValue]] | None = None,
     command_prefixes: Sequence[tuple[str, ...]] = (),
 ) -> Iterator[Members]:
-    """A new cluster, removed with its data when the context ends.
+    """Start a new cluster, and delete the cluster and its data on exit.
 
     Args:
-        member_count: how many nodes.
-        data_dir: of all nodes; the folder for temporary files if not given.
-        settings: sections of their `rucket.toml`.
-        command_prefixes: for each node, what runs its command.
+        member_count: The number of nodes.
+        data_dir: The parent directory for all nodes. Defaults to the temporary directory.
+        settings: Sections for each node's `rucket.toml`.
+        command_prefixes: A wrapper command for each node.
     """
     with tempfile.TemporaryDirectory(prefix="rucket-cluster-", dir=data_dir) as name:
         prefixes = command_prefixes or [()] * member_count

@@ -1,6 +1,4 @@
-"""The report of the benchmark of clusters: on the terminal, as a page with plots, for
-programs.
-"""
+"""Renders the cluster benchmark's report as terminal tables, HTML and JSON."""
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
@@ -51,11 +49,11 @@ THROUGHPUT_METHOD = (
 
 @dataclass(frozen=True, slots=True)
 class ClusterReport:
-    """The figures of all runs, once they have ended well.
+    """The results of a completed cluster benchmark.
 
     Attributes:
-        member_count: nodes of the cluster in which nodes die, and whose throughput is measured.
-        seconds: how long each part took, by name.
+        member_count: The cluster size in the failover and throughput measurements.
+        seconds: The duration of each part, by name.
     """
 
     command: str
@@ -79,7 +77,7 @@ def write_report(report: ClusterReport, directory: Path) -> None:
 
 
 def print_report(report: ClusterReport, console: Console) -> None:
-    """Show the figures as tables."""
+    """Print the results as tables."""
     for make in (death_table, loss_table, users_table, throughput_table):
         table = make(report)
         if table.rows:
@@ -87,7 +85,7 @@ def print_report(report: ClusterReport, console: Console) -> None:
 
 
 def to_page(report: ClusterReport) -> Report:
-    """The page: figures, plots, and how each was measured."""
+    """Build the HTML report, with results, charts and a description of each method."""
     facts: tuple[tuple[str, Cell], ...] = (
         ("command", report.command),
         ("commit", report.commit),
@@ -104,7 +102,7 @@ def to_page(report: ClusterReport) -> Report:
 
 
 def _sections(report: ClusterReport) -> Iterator[Section]:
-    """A section for each part that was measured."""
+    """Yield a section for each part that was measured."""
     if report.deaths:
         yield Section("A node dies", (Text(DEATH_METHOD), death_table(report)))
     if report.losses:
@@ -141,7 +139,7 @@ def _verdict(report: ClusterReport) -> Verdict:
 
 
 def death_table(report: ClusterReport) -> Table:
-    """A row for each role."""
+    """Build the failover table, with a row for each role."""
     return Table(
         f"a node of {report.member_count} dies",
         ("who", "deaths", "longest write s: p50", "p99", "failed tries", "given up", "as aimed"),
@@ -162,7 +160,7 @@ def death_table(report: ClusterReport) -> Table:
 
 
 def loss_table(report: ClusterReport) -> Table:
-    """A row for each remedy."""
+    """Build the repair table, with a row for each remedy."""
     return Table(
         "a node is lost for good",
         (
@@ -188,7 +186,7 @@ def loss_table(report: ClusterReport) -> Table:
 
 
 def users_table(report: ClusterReport) -> Table:
-    """A row for each remedy and method."""
+    """Build the table of client latency during repair, with a row per remedy and method."""
     rows = [(each, method) for each in report.losses for method in (READ, WRITE)]
     missed = {n for n, (each, method) in enumerate(rows) if each.slower(method) >= SLOWER_MAX}
     return Table(
@@ -214,7 +212,7 @@ def _aimed(*, is_missed: bool) -> str:
 
 
 def throughput_table(report: ClusterReport) -> Table:
-    """A row for each workload and store."""
+    """Build the throughput table, with a row for each workload and store."""
     ratios = {(ratio.workload, ratio.peer): ratio.median for ratio in report.ratios}
     target = f"{report.member_count} nodes"
     return Table(
@@ -304,7 +302,7 @@ def _rate_chart(report: ClusterReport) -> Chart:
 
 
 def _latency_charts(summaries: Sequence[Summary]) -> list[Chart]:
-    """For each workload the share of requests that are answered within a time."""
+    """Build a cumulative latency distribution chart for each workload."""
     shares = tuple(100 * share for share in DISTRIBUTION_SHARES)
     return [
         Chart(

@@ -1,4 +1,4 @@
-"""Throughput of several nodes, of one, and of a peer that spreads objects over drives, in turns."""
+"""Compares the throughput of a cluster, a single node and a multi-drive MinIO server."""
 
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
@@ -28,19 +28,19 @@ def measure_throughput(
     seconds: float,
     say: Callable[[str], None],
 ) -> tuple[list[Summary], list[Ratio]]:
-    """All workloads, with the ratios of the cluster to each of the other stores.
+    """Run all workloads, and return the summaries and the cluster's ratio to each other store.
 
     Args:
-        members: the nodes of the cluster.
-        minio: the program of the peer, if it is there.
-        folder: for the data of the other stores.
-        round_count: of each workload.
-        seconds: each of them.
-        say: shows the progress.
+        members: The nodes of the cluster.
+        minio: The path of the MinIO binary, if available.
+        folder: The directory for the data of the other stores.
+        round_count: The number of rounds per workload.
+        seconds: The duration of each round.
+        say: Receives progress messages.
 
     Raises:
-        EndpointError: One of the stores can't be started.
-        LoadError: One has failed a request.
+        EndpointError: A store could not be started.
+        LoadError: A request failed.
     """
     members.await_caught_up()
     with ExitStack() as stack:
@@ -66,7 +66,7 @@ def _opened(store: Store) -> Store:
 def bring_together(
     samples: Sequence[Sample], stores: Sequence[str]
 ) -> tuple[list[Summary], list[Ratio]]:
-    """Figures by workload and store, and the first store's ratios to all others."""
+    """Summarize the samples by workload and store, and compare the first store with the rest."""
     summaries, ratios = [], []
     for _, same_workload in groupby(samples, key=lambda sample: sample.workload):
         found = sorted(same_workload, key=lambda sample: sample.round_index)

@@ -1,5 +1,6 @@
-"""Users of a cluster, who try again at another node when one fails them, as S3 clients behind a
-load balancer do, and note how long each of their requests took in the end.
+"""Clients that retry failed requests on another node, like S3 clients behind a load balancer.
+
+The clients record the total duration of each request, including its retries.
 """
 
 import threading
@@ -28,11 +29,11 @@ READ = "GET"
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """One request, with all that was tried until it succeeded.
+    """A request, including all its retries.
 
     Attributes:
-        failure_count: how many tries failed before.
-        is_done: whether it succeeded before its user lost patience.
+        failure_count: The number of failed attempts before the final attempt.
+        is_done: Whether the request succeeded before the client gave up.
     """
 
     method: str
@@ -43,12 +44,12 @@ class Request:
 
     @property
     def duration_s(self) -> float:
-        """How long its user waited."""
+        """The total time that the client waited."""
         return self.ended_s - self.started_s
 
 
 class ClusterUsers:
-    """Threads that write and read in turn, each object once, until the context ends."""
+    """Client threads that write new objects and read them back until the context exits."""
 
     def __init__(self, store: Store, user_count: int) -> None:
         self.requests: list[Request] = []
@@ -63,32 +64,32 @@ class ClusterUsers:
         ]
 
     def __enter__(self) -> Self:
-        """Begin."""
+        """Start the client threads."""
         for thread in self._threads:
             thread.start()
         return self
 
     def __exit__(self, *_: object) -> None:
-        """End after the requests under way."""
+        """Stop the clients after their in-flight requests finish."""
         self._is_stopping.set()
         for thread in self._threads:
             thread.join()
 
     def spread(self, nodes: Sequence[int]) -> None:
-        """Send users to these nodes, as a load balancer does when one is ready again, or gone."""
+        """Redistribute the clients over `nodes`, as a load balancer does after a health change."""
         for number, user in enumerate(self._users):
             user.node = nodes[number % len(nodes)]
 
     @staticmethod
     def now_s() -> float:
-        """The clock of all times here."""
+        """Return the current time on the clock that timestamps all requests."""
         return time.monotonic()
 
     def await_each(self, method: str, since_s: float) -> None:
-        """Return when each user has begun and ended such a request since then.
+        """Wait until each client has completed a `method` request that started after `since_s`.
 
         Raises:
-            LoadError: One has failed otherwise than by an error of the cluster.
+            LoadError: A client failed with an error that cannot be retried.
         """
         while any(user.newest_s.get(method, 0.0) < since_s for user in self._users):
             if self._errors:
@@ -96,7 +97,7 @@ class ClusterUsers:
             time.sleep(0.02)
 
     def between(self, start_s: float, end_s: float, method: str | None = None) -> list[Request]:
-        """The requests that were under way at some time between two moments, and have ended."""
+        """Return the completed requests that overlap the given time interval."""
         return [
             request
             for request in self.requests
@@ -121,11 +122,11 @@ class ClusterUsers:
 
 
 class _User:
-    """One connection to each node that it has used.
+    """A client that keeps a connection to each node that it has used.
 
     Attributes:
-        node: the one it asks; the next one after a failure.
-        newest_s: when its newest successful request of each method began.
+        node: The node that currently receives requests. Advances after a failure.
+        newest_s: The start time of the latest successful request, by method.
     """
 
     def __init__(self, users: ClusterUsers, store: Store, prefix: str) -> None:
@@ -137,15 +138,15 @@ class _User:
         self._connections: dict[tuple[str, int], HTTPConnection] = {}
 
     def close(self) -> None:
-        """End its connections."""
+        """Close the client's connections."""
         for connection in self._connections.values():
             connection.close()
 
     def write_and_read(self, turn: int) -> None:
-        """Put a new object, and get it.
+        """Upload a new object and read it back.
 
         Raises:
-            LoadError: It has other bytes.
+            LoadError: The downloaded bytes differ from the uploaded bytes.
         """
         body = bodies(SIZES_BYTES[turn % len(SIZES_BYTES)])[0]
         path = self._store.path(f"{self._prefix}/{turn}")
@@ -179,10 +180,10 @@ class _User:
         raise AssertionError("there is no end to counting")
 
     def _ask(self, method: str, path: str, body: Body | None = None) -> bytes:
-        """Send one request.
+        """Send a single request.
 
         Raises:
-            LoadError: The answer is no error of the cluster's, but wrong.
+            LoadError: The response status is neither 200 nor a retryable server error.
         """
         endpoint = self._store.endpoint
         address = endpoint.address(self.node)
@@ -209,4 +210,4 @@ class _User:
 
 
 class _Unavailable(Exception):
-    """The node says that it can't answer now."""
+    """The node responded with a 5xx status."""

@@ -1,4 +1,4 @@
-"""The same share of a core for each of several nodes on one machine: cgroups. Needs root.
+"""Uses cgroups to give each local node the same share of a CPU core. Requires root.
 
 Source: Linux, Documentation/admin-guide/cgroup-v2.rst and Documentation/scheduler/sched-bwc.rst.
 """
@@ -13,18 +13,18 @@ from rucket_platform.wait import wait_until
 
 ROOT = Path("/sys/fs/cgroup")
 PERIOD_US = 10_000
-"""A node that has used up its share stands still until the next period: that has to be short."""
+"""The period is short because a node that has used its quota stalls until the next period."""
 EMPTY_TIMEOUT_S = 30.0
 
 
 class CpuGroup:
-    """A cgroup for the processes of one node, without a limit at first.
+    """A cgroup for the processes of a node. It initially has no CPU limit.
 
     Args:
-        parent: the cgroup above, whose files are those of version 2 or of version 1.
+        parent: The parent cgroup, in either a v1 or a v2 hierarchy.
 
     Raises:
-        EndpointError: This machine refuses to make it.
+        EndpointError: The cgroup could not be created.
     """
 
     def __init__(self, parent: Path, name: str, *, is_unified: bool) -> None:
@@ -37,11 +37,11 @@ class CpuGroup:
 
     @property
     def command_prefix(self) -> tuple[str, ...]:
-        """Has a command run in it, with all its children."""
+        """A command prefix that runs a command and its children in this cgroup."""
         return "sh", "-c", 'echo $$ > "$0" && exec "$@"', str(self._directory / "cgroup.procs")
 
     def limit(self, cores: float | None) -> None:
-        """Let all its processes together use no more than that; None: as much as there is."""
+        """Limit the cgroup's total CPU use to `cores`. None removes the limit."""
         quota = None if cores is None else round(cores * PERIOD_US)
         if self._is_unified:
             text = "max" if quota is None else str(quota)
@@ -51,7 +51,7 @@ class CpuGroup:
         (self._directory / "cpu.cfs_quota_us").write_text(str(-1 if quota is None else quota))
 
     def remove(self) -> None:
-        """Give it back, once its processes have ended."""
+        """Wait for the cgroup's processes to exit, then delete the cgroup."""
         wait_until(
             lambda: not (self._directory / "cgroup.procs").read_text(),
             timeout_s=EMPTY_TIMEOUT_S,
@@ -62,10 +62,10 @@ class CpuGroup:
 
 @contextmanager
 def cpu_groups(count: int, root: Path = ROOT) -> Iterator[list[CpuGroup]]:
-    """Some cgroups, removed when the context ends; their processes have ended by then.
+    """Create `count` cgroups and delete them on exit. Their processes must exit first.
 
     Raises:
-        EndpointError: This machine has none that limit processors, or refuses to make one.
+        EndpointError: The CPU controller is unavailable, or a cgroup could not be created.
     """
     parent, is_unified = _find_parent(root)
     with ExitStack() as stack:
@@ -79,7 +79,7 @@ def cpu_groups(count: int, root: Path = ROOT) -> Iterator[list[CpuGroup]]:
 
 
 def _find_parent(root: Path) -> tuple[Path, bool]:
-    """The cgroup to make others in, and whether it is of version 2."""
+    """Return the parent directory for new cgroups, and whether it uses cgroup v2."""
     enabled = root / "cgroup.subtree_control"
     if enabled.exists() and "cpu" in enabled.read_text().split():
         return root, True

@@ -1,7 +1,6 @@
-"""The limit set by disk and MD5: bodies hashed and written to files that are synced, no HTTP.
+"""Measures the upper bound that the disk and MD5 impose on durable writes, without HTTP.
 
-Each of 16 threads hashes a body, writes it to a new file, syncs the file's data, and begins again;
-so a body costs its hash, its bytes and one sync, and nothing else.
+Each of 16 threads repeatedly hashes a body, writes it to a new file and calls `fdatasync`.
 """
 
 import hashlib
@@ -18,7 +17,7 @@ FILES_PER_THREAD = 16
 
 
 def run_durable_writes(parent: Path, size_bytes: int, seconds: float) -> float:
-    """Bodies a second.
+    """Return the number of bodies written per second.
 
     Raises:
         LoadError: A write failed.
@@ -55,7 +54,7 @@ def run_durable_writes(parent: Path, size_bytes: int, seconds: float) -> float:
 
 def _write(path: Path, data: bytes) -> None:
     hashlib.md5(data, usedforsecurity=False).digest()
-    # A file of its own for every body: an overwritten file has its blocks already.
+    # Use a new file for every body, because an overwritten file already has its blocks allocated.
     path.unlink(missing_ok=True)
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     try:

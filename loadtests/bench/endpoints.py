@@ -1,4 +1,4 @@
-"""The benchmark's endpoints: a name, a URL, a key pair, and by default only on this machine."""
+"""Benchmark endpoints: a name, a URL and credentials. Only loopback is allowed by default."""
 
 import ipaddress
 import socket
@@ -9,15 +9,16 @@ DEFAULT_PORT = 80
 
 
 class EndpointError(Exception):
-    """An endpoint is written wrongly, not allowed, not there, or refuses the keys."""
+    """An endpoint is malformed, not allowed or unreachable, or it rejects the credentials."""
 
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """One S3 store under measurement.
+    """The address and credentials of an S3 store under test.
 
     Attributes:
-        other_ports: of further nodes of the same store; connections are spread over all.
+        other_ports: The ports of the store's other nodes. Connections are spread over all
+            nodes.
     """
 
     name: str
@@ -35,20 +36,20 @@ class Endpoint:
 
     @property
     def authority(self) -> str:
-        """Host and port as they stand in the Host header."""
+        """The host and port as they appear in the Host header."""
         return self.host if self.port == DEFAULT_PORT else f"{self.host}:{self.port}"
 
     def address(self, connection_number: int) -> tuple[str, int]:
-        """Host and port that the connection with that number goes to."""
+        """Return the host and port for a connection, assigning nodes round-robin."""
         ports = (self.port, *self.other_ports)
         return self.host, ports[connection_number % len(ports)]
 
 
 def parse_endpoint(text: str) -> Endpoint:
-    """Read `name=http://host:port,access key,secret key`.
+    """Parse `name=http://host:port,access key,secret key`.
 
     Raises:
-        EndpointError: The text is not of that form; the message says why.
+        EndpointError: The string does not have this form.
     """
     name, equals, rest = text.partition("=")
     parts = rest.split(",")
@@ -62,10 +63,10 @@ def parse_endpoint(text: str) -> Endpoint:
 
 
 def require_loopback(endpoint: Endpoint) -> None:
-    """Refuse an endpoint that is not on this machine.
+    """Reject an endpoint that is not on this machine.
 
     Raises:
-        EndpointError: A name of it leads elsewhere, or nowhere.
+        EndpointError: The host name does not resolve, or resolves to a non-loopback address.
     """
     try:
         found = socket.getaddrinfo(endpoint.host, endpoint.port, type=socket.SOCK_STREAM)

@@ -1,8 +1,8 @@
-"""Samples, their medians and ratios. Pure.
+"""Benchmark samples and their statistics.
 
-A sample is one run of one workload against one store. Stores take turns within a round, so a
-round's samples saw the same machine: the ratio of two stores is the median of the rounds' ratios,
-not the ratio of two medians.
+A sample is a single run of a workload against a store. All stores run within each round, so the
+samples of a round share the same machine conditions. The ratio of two stores is therefore the
+median of the per-round ratios, not the ratio of two medians.
 """
 
 from collections.abc import Sequence
@@ -15,7 +15,7 @@ DISTRIBUTION_SHARES = (*(share / 100 for share in range(1, 100)), 0.999, 1.0)
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """One run: its latencies, the bytes moved, and the CPU time on both sides."""
+    """The latencies, transferred bytes and client and server CPU time of a single run."""
 
     store: str
     workload: str
@@ -35,10 +35,10 @@ class Sample:
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """All rounds of one workload against one store.
+    """The statistics of all rounds of a workload against a store.
 
     Attributes:
-        distribution_ms: the latencies that `DISTRIBUTION_SHARES` of all requests don't exceed.
+        distribution_ms: The latency at each quantile in `DISTRIBUTION_SHARES`.
     """
 
     store: str
@@ -57,13 +57,13 @@ class Summary:
     distribution_ms: tuple[float, ...] = ()
 
     def percentile_ms(self, share: float) -> float:
-        """One of `distribution_ms`."""
+        """Return the latency at a quantile, which must be in `DISTRIBUTION_SHARES`."""
         return self.distribution_ms[DISTRIBUTION_SHARES.index(share)]
 
 
 @dataclass(frozen=True, slots=True)
 class Ratio:
-    """The target's throughput by a peer's, round by round; above 1 the target is faster."""
+    """The target's throughput divided by a peer's, per round. Above 1, the target is faster."""
 
     workload: str
     target: str
@@ -74,10 +74,10 @@ class Ratio:
 
 
 def percentile(values: Sequence[float], fraction: float) -> float:
-    """The smallest value that at least `fraction` of all values do not exceed.
+    """Return the smallest value that at least `fraction` of all values do not exceed.
 
     Raises:
-        ValueError: There are no values, or the fraction is not within 0 and 1.
+        ValueError: There are no values, or the fraction is not between 0 and 1.
     """
     if not values or not 0 <= fraction <= 1:
         raise ValueError(f"no percentile {fraction} of {len(values)} values")
@@ -87,7 +87,7 @@ def percentile(values: Sequence[float], fraction: float) -> float:
 
 
 def summarize(samples: Sequence[Sample]) -> Summary:
-    """Bring the rounds of one workload and store together; there must be one at least."""
+    """Summarize the rounds of a workload against a store. `samples` must not be empty."""
     rates = [sample.per_second for sample in samples]
     latencies = sorted(latency for sample in samples for latency in sample.latencies_s)
     rate = median(rates)
@@ -112,7 +112,7 @@ def summarize(samples: Sequence[Sample]) -> Summary:
 
 
 def compare(target: Sequence[Sample], peer: Sequence[Sample]) -> Ratio:
-    """Pair the rounds of two stores; both have the same rounds of the same workload."""
+    """Compare two stores round by round. Both must have run the same rounds of a workload."""
     ratios = [
         ours.per_second / theirs.per_second for ours, theirs in zip(target, peer, strict=True)
     ]

@@ -1,8 +1,7 @@
-"""The gate on CPU time: no request may cost the server more than before. Pure but for the file.
+"""The CPU regression gate: server CPU time per request must not exceed a stored baseline.
 
-Costs are divided by the yardstick of the machine they were measured on
-(`loadtests.bench.yardstick`). Of the rounds of a workload the cheapest counts: other programs on
-the machine can only make a round dearer.
+Costs are normalized by a calibration workload (`loadtests.bench.yardstick`) on the same machine.
+The cheapest round of each workload is used, because other programs can only add to the cost.
 """
 
 import json
@@ -20,8 +19,9 @@ DIGITS = 3
 
 @dataclass(frozen=True, slots=True)
 class Cost:
-    """The cost of one workload to the server: microseconds a request, and yards, thousandths of the
-    yardstick's own time.
+    """The server's CPU time per request for a workload.
+
+    The cost is given in microseconds and in yards. A yard is a thousandth of the yardstick's time.
     """
 
     workload: str
@@ -31,7 +31,7 @@ class Cost:
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """A cost beside the earlier one."""
+    """A measured cost compared with the baseline."""
 
     cost: Cost
     baseline_yards: float | None
@@ -39,25 +39,26 @@ class Verdict:
 
     @property
     def change(self) -> float | None:
-        """0.1 for a tenth more than the baseline; None for a workload that it lacks."""
+        """The relative change (0.1 means 10% more), or None if the workload has no baseline."""
         if self.baseline_yards is None:
             return None
         return self.cost.yards / self.baseline_yards - 1
 
     @property
     def is_exceeded(self) -> bool:
-        """Whether it costs more than is tolerated."""
+        """Whether the cost exceeds the baseline by more than the tolerance."""
         return self.change is not None and self.change > self.tolerance
 
     @property
     def may_be_lowered(self) -> bool:
-        """Whether the baseline no longer holds anything back."""
+        """Whether the cost is so far below the baseline that the baseline should be lowered."""
         return self.change is not None and self.change < -self.tolerance
 
 
 def costs(samples: Sequence[Sample], store: str, yardstick_s: float) -> list[Cost]:
-    """The cost of each workload to that store, in the order of the samples; stores without a known
-    process are left out.
+    """Return each workload's cost to `store`, in sample order.
+
+    Samples without a server CPU measurement are ignored.
     """
     cheapest: dict[str, float] = {}
     for sample in samples:
@@ -71,15 +72,15 @@ def costs(samples: Sequence[Sample], store: str, yardstick_s: float) -> list[Cos
 
 
 def judge(found: Sequence[Cost], baseline: Mapping[str, float], tolerance: float) -> list[Verdict]:
-    """Each cost beside the baseline's yards for that workload."""
+    """Compare each cost with the baseline of its workload."""
     return [Verdict(cost, baseline.get(cost.workload), tolerance) for cost in found]
 
 
 def read_baseline(path: Path) -> dict[str, float]:
-    """The baseline's yards by workload.
+    """Read the baseline cost of each workload, in yards.
 
     Raises:
-        EndpointError: There is no baseline in the file.
+        EndpointError: The file is missing or is not a valid baseline.
     """
     try:
         document = json.loads(path.read_text(encoding="utf-8"))
@@ -91,7 +92,7 @@ def read_baseline(path: Path) -> dict[str, float]:
 
 
 def write_baseline(path: Path, found: Sequence[Cost]) -> None:
-    """Make these costs the baseline; workloads that weren't measured keep theirs."""
+    """Store these costs as the baseline. Workloads that were not measured keep their values."""
     yards = read_baseline(path) if path.exists() else {}
     yards.update({cost.workload: cost.yards for cost in found})
     document = {"format_version": FORMAT_VERSION, "yards": yards}
@@ -99,7 +100,7 @@ def write_baseline(path: Path, found: Sequence[Cost]) -> None:
 
 
 def to_lines(verdicts: Sequence[Verdict]) -> list[str]:
-    """The verdict of the gate, a line for each workload."""
+    """Format the gate's result as a line per workload."""
     lines = []
     for verdict in verdicts:
         cost, change = verdict.cost, verdict.change

@@ -1,8 +1,8 @@
-"""Throughput by the number of nodes, each with the same share of a core:
-`python -m loadtests.bench.growth`. Needs root, for cgroups.
+"""Benchmark how throughput scales with the number of nodes. Requires root, for cgroups.
 
-Clusters run one after the other on this machine. From what a request costs the leader and the other
-nodes follows the throughput of larger clusters, and which part saturates first.
+The clusters run in sequence on this machine, and each node gets the same share of a CPU core. The
+measured cost per request on the leader and the followers is used to predict the throughput and the
+first bottleneck of larger clusters.
 """
 
 import argparse
@@ -52,12 +52,12 @@ WARM_UP_S = 1.5
 LEADER_TIMEOUT_S = 60.0
 TRIES_MAX = 3
 SHARE_MAX = 0.6
-"""Of the machine, for all nodes together: their clients need some of it, too."""
+"""The fraction of the machine that all nodes together may use. The clients need the rest."""
 FILE_WIDTH = 160
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Measure, print, and write a report when all went well; however it ends, no node is left."""
+    """Run the benchmark and write a report if it succeeds. All nodes are stopped on exit."""
     return run_command(_parser(), arguments)
 
 
@@ -108,11 +108,11 @@ def _check_share(cores: float) -> None:
 def measure_cluster(
     node_count: int, options: argparse.Namespace, say: Callable[[str], None]
 ) -> Cluster:
-    """Start so many nodes, and measure each workload.
+    """Start a cluster of `node_count` nodes and measure each workload.
 
     Raises:
-        EndpointError: The nodes can't be limited.
-        LoadError: Requests failed, again and again.
+        EndpointError: The CPU limits could not be applied.
+        LoadError: Requests failed in every attempt.
     """
     say(f"starting {node_count} {'node' if node_count == 1 else 'nodes'}")
     connection_count = options.connections
@@ -139,7 +139,7 @@ def measure_cluster(
 
 @contextmanager
 def _running(groups: Sequence[CpuGroup], data_dir: Path | None) -> Iterator[Members]:
-    """A node in each cgroup."""
+    """Run a node in each cgroup."""
     prefixes = [group.command_prefix for group in groups]
     if len(prefixes) > 1:
         with running_members(len(prefixes), data_dir, SETTINGS, prefixes) as members:
@@ -152,7 +152,7 @@ def _running(groups: Sequence[CpuGroup], data_dir: Path | None) -> Iterator[Memb
 
 @contextmanager
 def _limited(groups: Sequence[CpuGroup], cores: float) -> Iterator[None]:
-    """Starting, filling and ending them is no part of it, and would take long."""
+    """Apply the CPU limits temporarily, so that setup and shutdown run at full speed."""
     try:
         for group in groups:
             group.limit(cores)
@@ -169,7 +169,7 @@ def _measure(
     seconds: float,
     say: Callable[[str], None],
 ) -> Load:
-    """Run a workload; again if requests failed, or another node leads since."""
+    """Measure a workload, retrying if requests fail or the leader changes."""
     for _ in range(TRIES_MAX - 1):
         try:
             return _measure_once(members, store, workload, seconds)
@@ -204,7 +204,7 @@ def _measure_once(
 
 
 def _find_leader(members: Members) -> int:
-    """Its number; a node that is alone counts as one."""
+    """Return the leader's node number. A single node counts as the leader."""
     found: list[int] = []
     if len(members.targets) == 1:
         return 0
@@ -219,7 +219,7 @@ def _find_leader(members: Members) -> int:
 
 
 def _watched(members: Members, act: Callable[[], T]) -> tuple[T, list[Usage]]:
-    """Do something; with the result comes what each node has used a second meanwhile."""
+    """Call `act`, and return its result and each node's resource usage per second."""
     before, began_s = _used_by_each(members), time.monotonic()
     result = act()
     after, seconds = _used_by_each(members), time.monotonic() - began_s
@@ -230,7 +230,7 @@ def _watched(members: Members, act: Callable[[], T]) -> tuple[T, list[Usage]]:
 
 
 def _used_by_each(members: Members) -> list[Usage]:
-    """By each node, since its processes began."""
+    """Return each node's total resource usage since its processes started."""
     return [_used_by(target.pids[0]) for target in members.targets]
 
 
@@ -251,7 +251,7 @@ def _used_by(supervisor_pid: int) -> Usage:
 
 
 def _by_role(used: Sequence[Usage], leader: int) -> tuple[Usage, Usage]:
-    """By the leader, and by the others on average; a node that is alone is both."""
+    """Return the leader's usage and the followers' mean usage. A single node counts as both."""
     others = [one for number, one in enumerate(used) if number != leader] or used
     return used[leader], Usage(*map(fmean, zip(*others, strict=True)))
 

@@ -1,12 +1,13 @@
-"""What requests cost the nodes of a cluster, by their number, and which part saturates first. Pure.
+"""Models the cost per request as a function of cluster size, and predicts the first bottleneck.
 
-A leader's node process sends each command to every other node, and each node applies it. Everything
-else falls to few nodes: to the one that was asked, and to those with a replica of the body. So one
-request costs a node, of `n`::
+The leader's node process sends each command to every other node, and every node applies the
+command. All other work falls on a few nodes: the node that received the request and the nodes that
+store a replica of the body. In a cluster of `n` nodes, a request therefore costs::
 
-    each + (divided + away · (1 - 3/n)) / n          and a leader   follower · (n - 1)   besides
+    every node:             each + (divided + away · (1 - 3/n)) / n
+    the leader, on top:     follower · (n - 1)
 
-`away` is what it costs more where the node that was asked has no replica.
+`away` is the extra cost if the node that received the request has no replica.
 """
 
 from collections.abc import Sequence
@@ -17,17 +18,17 @@ from typing import NamedTuple
 REPLICA_COUNT = 3
 MB = 1_000_000
 COMMAND_BYTES = 500
-"""Of a PUT, without the body."""
+"""The size of a PUT command, excluding the body."""
 IN_LOG_BYTES_MAX = 8 * 1024
-"""Up to that size a body is a part of its command, which goes to all nodes."""
+"""A body up to this size is inlined in its command, which is sent to all nodes."""
 
 
 class Usage(NamedTuple):
-    """What one node uses, in a second or for a request.
+    """A node's resource usage, either per second or per request.
 
     Attributes:
-        node_process_s: CPU time of its node process, which has no more than one core.
-        others_s: CPU time of its gateways and other processes.
+        node_process_s: The CPU time of the node process, which can use at most one core.
+        others_s: The CPU time of the gateways and the remaining processes.
     """
 
     node_process_s: float
@@ -36,17 +37,18 @@ class Usage(NamedTuple):
 
     @property
     def cpu_s(self) -> float:
-        """Of all its processes."""
+        """The total CPU time of all the node's processes."""
         return self.node_process_s + self.others_s
 
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """Requests of one kind, as long as they were measured.
+    """The measurements of a single workload.
 
     Attributes:
-        leader, other: in a second; `other` is the mean of all other nodes, or of the only one.
-        yardstick_s: CPU time of a fixed piece of work meanwhile.
+        leader, other: The usage per second. `other` is the mean of the followers, or the usage
+            of the only node.
+        yardstick_s: The CPU time of the calibration workload during the measurement.
     """
 
     method: str
@@ -61,10 +63,10 @@ class Load:
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """Some nodes under load, each with the same share of a core.
+    """The measurements of a cluster in which each node has the same share of a core.
 
     Attributes:
-        idle_leader, idle_other: what they use in a second without any request.
+        idle_leader, idle_other: The usage per second when there are no requests.
     """
 
     node_count: int
@@ -74,7 +76,7 @@ class Cluster:
     loads: tuple[Load, ...]
 
     def costs(self, load: Load) -> tuple[Usage, Usage]:
-        """What a request costs the leader, and another node."""
+        """Return the cost per request on the leader and on a follower."""
         return (
             _cost(load.leader, self.idle_leader, load.per_second),
             _cost(load.other, self.idle_other, load.per_second),
@@ -82,9 +84,9 @@ class Cluster:
 
 
 def at_one_speed(clusters: Sequence[Cluster]) -> list[Cluster]:
-    """The rates that these loads would have had with the fastest yardstick of them all.
+    """Normalize all rates to the fastest yardstick measurement.
 
-    A virtual machine may have half the speed for minutes, when others share its cores.
+    A virtual machine may run at half speed for minutes while it shares cores with other guests.
     """
     fastest_s = min(load.yardstick_s for one in clusters for load in one.loads)
 
@@ -100,7 +102,7 @@ def _cost(used: Usage, idle: Usage, per_second: float) -> Usage:
 
 
 class Point(NamedTuple):
-    """What a request costs with so many nodes."""
+    """The cost per request at a given cluster size."""
 
     node_count: int
     leader: float
@@ -108,7 +110,7 @@ class Point(NamedTuple):
 
 
 class Cost(NamedTuple):
-    """The constants of the formula above."""
+    """The constants of the formula in the module docstring."""
 
     each: float = 0.0
     divided: float = 0.0
@@ -116,25 +118,25 @@ class Cost(NamedTuple):
     follower: float = 0.0
 
     def at(self, node_count: int, *, leads: bool) -> float:
-        """What a request costs a node of so many."""
+        """Return a node's cost per request in a cluster of `node_count` nodes."""
         away = self.away * (1 - REPLICA_COUNT / node_count)
         lead = self.follower * (node_count - 1) if leads else 0.0
         return self.each + (self.divided + away) / node_count + lead
 
 
 class Idle(NamedTuple):
-    """CPU seconds that some processes of a node take in each second anyway."""
+    """The CPU time per second that a group of processes uses when there are no requests."""
 
     alone: float = 0.0
     other_node: float = 0.0
 
     def at(self, node_count: int) -> float:
-        """With so many nodes, which all hear of each other."""
+        """Return the idle cost in a cluster of `node_count` nodes that all contact each other."""
         return self.alone + self.other_node * (node_count - 1)
 
 
 def fit_to_commands(points: Sequence[Point]) -> Cost:
-    """The cost of what all nodes do, the leader most of all."""
+    """Fit the cost of work that every node does, with an extra share for the leader."""
     each, divided = _line([1 / one.node_count for one in points], [one.other for one in points])
     follower = linear_regression(
         [one.node_count - 1 for one in points],
@@ -145,7 +147,7 @@ def fit_to_commands(points: Sequence[Point]) -> Cost:
 
 
 def fit_to_requests(points: Sequence[Point]) -> Cost:
-    """The cost of what falls to few nodes, whichever leads."""
+    """Fit the cost of work that falls on a few nodes, regardless of which is the leader."""
     divided, away = _line(
         [1 - REPLICA_COUNT / one.node_count for one in points],
         [one.leader + one.other * (one.node_count - 1) for one in points],
@@ -154,7 +156,7 @@ def fit_to_requests(points: Sequence[Point]) -> Cost:
 
 
 def _line(x: Sequence[float], y: Sequence[float]) -> tuple[float, float]:
-    """Intercept and slope, neither of them below zero: nothing costs less than nothing."""
+    """Fit a line and return its intercept and slope, both constrained to be non-negative."""
     slope, intercept = linear_regression(x, y)
     if slope < 0:
         return fmean(y), 0.0
@@ -165,7 +167,7 @@ def _line(x: Sequence[float], y: Sequence[float]) -> tuple[float, float]:
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """A node's machine. Its network takes as much in each direction."""
+    """The capacity of a node's machine. The network bandwidth applies in each direction."""
 
     cores: float
     disk_bytes_per_s: float = 250 * MB
@@ -173,13 +175,13 @@ class Machine:
 
     @property
     def process_cores(self) -> float:
-        """The most that one process can use."""
+        """The number of cores that a single process can use."""
         return min(1.0, self.cores)
 
 
 @dataclass(frozen=True, slots=True)
 class Limit:
-    """The requests a second at which a part is saturated."""
+    """The request rate at which a resource is saturated."""
 
     part: str
     per_second: float
@@ -187,12 +189,13 @@ class Limit:
 
 @dataclass(frozen=True, slots=True)
 class Model:
-    """Requests of one kind, with any number of nodes.
+    """The cost model of a request type, for any cluster size.
 
     Attributes:
-        node_process, others: CPU seconds of a request.
-        written: bytes of a request.
-        idle_leader, idle_other: of the node process, and of all others.
+        node_process, others: The CPU seconds per request.
+        written: The bytes written per request.
+        idle_leader, idle_other: The idle cost of the node process and of the remaining
+            processes.
     """
 
     method: str
@@ -204,7 +207,7 @@ class Model:
     idle_other: tuple[Idle, Idle] = (Idle(), Idle())
 
     def limits(self, node_count: int, machine: Machine) -> list[Limit]:
-        """All parts that can be saturated, that which is first at the beginning."""
+        """Return the saturation point of each resource, lowest first."""
         found = {"network": machine.network_bytes_per_s / self._sent_bytes(node_count)}
         if written := self.written.at(node_count, leads=False):
             found["disks"] = machine.disk_bytes_per_s / written
@@ -223,7 +226,7 @@ class Model:
         )
 
     def _sent_bytes(self, node_count: int) -> float:
-        """What the node with most to send sends for a request."""
+        """Return the bytes that the busiest node sends per request."""
         away = 1 - REPLICA_COUNT / node_count
         if self.method == "GET":
             return self.size_bytes * (1 + away) / node_count
@@ -234,7 +237,7 @@ class Model:
 
 
 def fit(clusters: Sequence[Cluster]) -> list[Model]:
-    """A model for each kind of request; none without two clusters of several nodes."""
+    """Fit a model for each request type. Requires at least two multi-node clusters."""
     several = [one for one in clusters if one.node_count >= REPLICA_COUNT]
     if len(several) < 2:
         return []

@@ -1,4 +1,4 @@
-"""The report of the benchmark of growth: on the terminal, as a page with plots, for programs."""
+"""Renders the scaling benchmark's report as terminal tables, HTML and JSON."""
 
 import json
 from collections.abc import Mapping, Sequence
@@ -41,10 +41,10 @@ MODEL = (
 
 @dataclass(frozen=True, slots=True)
 class GrowthReport:
-    """The figures of all clusters, once they have ended well.
+    """The results of a completed scaling benchmark.
 
     Attributes:
-        models: one for each kind of request; none where too few clusters were measured.
+        models: A model for each request type. Empty if too few clusters were measured.
     """
 
     command: str
@@ -65,13 +65,13 @@ def write_report(report: GrowthReport, directory: Path) -> None:
 
 
 def print_report(report: GrowthReport, console: Console) -> None:
-    """Show the figures as tables."""
+    """Print the results as tables."""
     for table in (measured_table(report), idle_table(report), *_model_tables(report)):
         print_table(table, console)
 
 
 def to_page(report: GrowthReport) -> Report:
-    """The page: figures, plots, and how they were measured."""
+    """Build the HTML report, with results, charts and a description of the method."""
     facts: tuple[tuple[str, Cell], ...] = (
         ("command", report.command),
         ("commit", report.commit),
@@ -96,7 +96,7 @@ def to_page(report: GrowthReport) -> Report:
 
 
 def _plain(report: GrowthReport) -> dict[str, object]:
-    """For JSON, with the names of what is a tuple there."""
+    """Convert the report to JSON data, turning named tuples into objects."""
 
     def named(value: object) -> object:
         if isinstance(value, tuple) and hasattr(value, "_asdict"):
@@ -124,7 +124,7 @@ def _name(request: Load | Model) -> str:
 
 
 def measured_table(report: GrowthReport) -> Table:
-    """A row for each kind of request and number of nodes."""
+    """Build the results table, with a row for each request type and cluster size."""
     models = {_name(model): model for model in report.models}
     rows: list[tuple[Cell, ...]] = []
     for number, first in enumerate(report.clusters[0].loads):
@@ -174,7 +174,7 @@ def measured_table(report: GrowthReport) -> Table:
 
 
 def idle_table(report: GrowthReport) -> Table:
-    """What nodes use while nobody asks them anything."""
+    """Build the table of CPU usage on idle nodes."""
     return Table(
         "without requests",
         ("nodes", "% of a core: leader", "another node"),
@@ -194,7 +194,7 @@ def _model_tables(report: GrowthReport) -> list[Table]:
 
 
 def constants_table(report: GrowthReport) -> Table:
-    """The constants of the formula."""
+    """Build the table of the model's fitted constants."""
     rows: list[tuple[Cell, ...]] = []
     for model in report.models:
         for part, cost, unit in (
@@ -212,7 +212,7 @@ def constants_table(report: GrowthReport) -> Table:
 
 
 def forecast_table(report: GrowthReport) -> Table:
-    """Larger clusters, and the parts that are saturated first and next."""
+    """Build the table that predicts the first two bottlenecks of larger clusters."""
     machine = LARGER_MACHINE
     rows: list[tuple[Cell, ...]] = []
     for model in report.models:

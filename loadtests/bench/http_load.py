@@ -1,9 +1,12 @@
-"""The load generator: some connections in one thread, each with one request under way.
+"""A single-threaded HTTP load generator with one in-flight request per connection.
 
-It costs the server's machine little: requests are signed before the clock runs, answers are read
-into one buffer and their bodies dropped unless the request asks for them. A connection follows a
-`Script`, a generator that yields a request and is sent the answer to it. Source: RFC 9112, as far
-as S3 stores use it: Content-Length or chunked answers on connections that stay open.
+The generator uses little CPU, because it shares a machine with the server. Requests are signed
+before timing starts. Responses are read into a reusable buffer, and their bodies are discarded
+unless the request needs them.
+
+Each connection follows a `Script`, a generator that yields requests and receives their responses.
+The module implements the subset of RFC 9112 that S3 stores use: persistent connections with
+Content-Length or chunked responses.
 """
 
 import select
@@ -21,15 +24,15 @@ ERROR_EXCERPT_BYTES = 600
 
 
 class LoadError(Exception):
-    """A request failed or was answered otherwise than expected; the run is worth nothing."""
+    """A request failed or received an unexpected response, which invalidates the run."""
 
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """One request, signed. A unit, whose time is measured, ends with a request that is marked so.
+    """A signed request. Latency is measured per unit, a sequence that ends with `ends_unit`.
 
     Attributes:
-        other_status: is as good as the expected one, but without an expected size.
+        other_status: An alternative acceptable status, for which the body size is not checked.
     """
 
     label: str
@@ -45,7 +48,7 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """An answer's status and headers, its body's size, and the body when it was asked for."""
+    """A response: its status, headers and body size, and its body if the request kept it."""
 
     status: int
     headers: dict[str, str]
@@ -58,7 +61,7 @@ Script = Generator[Request, Answer, None]
 
 @dataclass(frozen=True, slots=True)
 class Measured:
-    """The result of one run: the time of every unit by label, its bytes and the whole time."""
+    """The result of a run: the latency of every unit by label, the bytes and the elapsed time."""
 
     latencies_s: dict[str, list[float]]
     bytes_moved: int
@@ -66,17 +69,17 @@ class Measured:
 
     @property
     def unit_count(self) -> int:
-        """All units of all labels."""
+        """The number of units across all labels."""
         return sum(len(times) for times in self.latencies_s.values())
 
 
 def run_scripts(endpoint: Endpoint, scripts: Sequence[Script], seconds: float) -> Measured:
-    """Run every script on a connection of its own until it ends or `seconds` have passed.
+    """Run each script on a separate connection until it ends or `seconds` have passed.
 
-    Requests under way at the end are finished and counted.
+    Requests that are in flight at the deadline are completed and counted.
 
     Raises:
-        LoadError: The endpoint is not there, stalls, or answers otherwise than expected.
+        LoadError: The endpoint is unreachable, stalls or sends an unexpected response.
     """
     poller = select.epoll()
     connections: dict[int, _Connection] = {}
@@ -127,7 +130,7 @@ def _loop(poller: select.epoll, connections: dict[int, "_Connection"], seconds: 
 
 
 class _Connection:
-    """One connection, its script, and how far the answer under way has been read."""
+    """A connection, its script and the parser state of the current response."""
 
     def __init__(self, endpoint: Endpoint, script: Script, number: int) -> None:
         self._endpoint = endpoint
@@ -158,7 +161,7 @@ class _Connection:
         self._socket.close()
 
     def begin(self) -> bool:
-        """Send the script's first request; False when it has none."""
+        """Send the script's first request. Returns False if the script is empty."""
         request = next(self._script, None)
         if request is None:
             return False
@@ -169,7 +172,7 @@ class _Connection:
         return True
 
     def proceed(self, poller: select.epoll, *, may_start_unit: bool) -> bool:
-        """Give the answer to the script and send its next request; False when it stops here."""
+        """Pass the response to the script and send its next request. Returns False when done."""
         answer = Answer(self._status, self._headers, self._size, b"".join(self._kept))
         ended = self.request.ends_unit
         self._reset()
@@ -187,13 +190,13 @@ class _Connection:
         return True
 
     def send_rest(self, poller: select.epoll) -> None:
-        """Send more of the request under way, as much as fits."""
+        """Send as much of the current request as the socket accepts."""
         self._push()
         if not self._unsent:
             poller.modify(self.fileno, select.EPOLLIN)
 
     def receive(self) -> bool:
-        """Read the received bytes; True when the answer is complete and as expected."""
+        """Read from the socket. Returns True once the response is complete and valid."""
         try:
             count = self._socket.recv_into(self._buffer)
         except BlockingIOError:
@@ -240,7 +243,7 @@ class _Connection:
             self._push()
 
     def _read_head(self, data: memoryview) -> memoryview | None:
-        """Parse the head once it is whole; return the bytes behind it."""
+        """Parse the response headers once they are complete, and return the remaining bytes."""
         self._head += data
         end = self._head.find(b"\r\n\r\n")
         if end < 0:
@@ -300,7 +303,7 @@ class _Connection:
 
 
 def decode_chunks(data: bytes) -> bytes | None:
-    """Return the body of a chunked message, None while it is not whole."""
+    """Decode a chunked message body. Returns None if the body is incomplete."""
     if not data.endswith(b"\r\n\r\n"):
         return None
     body = bytearray()

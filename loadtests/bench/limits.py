@@ -1,5 +1,6 @@
-"""The limits of the machine, beside the target: nginx with the same bytes, and synced writes of the
-same bytes. Target and limit take turns, as stores do.
+"""Compares the target with the machine's limits: nginx for reads and synced files for writes.
+
+Both sides handle the same bytes, and their runs alternate.
 """
 
 import tempfile
@@ -25,7 +26,7 @@ PUT_LIMITS = ((MIB, 0.6),)
 
 @dataclass(frozen=True, slots=True)
 class LimitSummary:
-    """The target beside a limit; rates are per second."""
+    """The target's rate compared with a machine limit. Rates are per second."""
 
     name: str
     limit: str
@@ -38,13 +39,13 @@ class LimitSummary:
 
     @property
     def is_met(self) -> bool:
-        """Whether the target comes as near as is wanted."""
+        """Whether the target reaches the required fraction of the limit."""
         return self.ratio >= self.wanted
 
 
 @dataclass(frozen=True, slots=True)
 class Pair:
-    """A run of the target and one of the limit, each of some seconds, giving a rate."""
+    """Functions that run the target and its limit for a given duration and return a rate."""
 
     name: str
     limit: str
@@ -60,11 +61,11 @@ def measure_limits(
     seconds: float,
     progress: Callable[[str], None],
 ) -> list[LimitSummary]:
-    """Measure the target beside all limits; `disk` is a directory on the target's disk.
+    """Measure the target against every limit. `disk` is a directory on the target's disk.
 
     Raises:
         EndpointError: nginx or wrk is missing.
-        LoadError: A server gave an unexpected answer.
+        LoadError: A server sent an unexpected response.
     """
     with tempfile.TemporaryDirectory(prefix="rucket-limits-", dir=disk) as name:
         directory = Path(name)
@@ -107,7 +108,7 @@ def _pairs(store: Store, directory: Path) -> Iterator[list[Pair]]:
 
 
 def _get_pair(store: Store, size: int, wanted: float, port: int, directory: Path) -> Pair:
-    """Presigned GETs by wrk, of the objects and of files with the same bytes."""
+    """Use wrk to compare presigned GETs with nginx serving the same bytes from files."""
     prefix = f"limit/{size}"
     store.seed(prefix, OBJECT_COUNT, size)
     store.read_back(prefix, range(OBJECT_COUNT), size)
@@ -134,8 +135,10 @@ def _get_pair(store: Store, size: int, wanted: float, port: int, directory: Path
 
 
 def _put_pair(store: Store, size: int, wanted: float, directory: Path) -> Pair:
-    """Durable PUTs, and the same bytes hashed, written and synced. The bodies aren't signed, as
-    SDKs leave them over TLS: the limit computes no SHA-256 either.
+    """Compare durable PUTs with hashing, writing and syncing the same bytes directly.
+
+    The bodies are unsigned, as SDKs send them over TLS, because the limit computes no SHA-256
+    either.
     """
 
     def run_target(seconds: float) -> float:

@@ -1,8 +1,8 @@
-"""Listings: pages of 1,000 keys, and first pages under a delimiter, out of any number of keys.
+"""Listing workloads: pages of 1,000 keys, and first pages of listings with a delimiter.
 
-The keys lie evenly in 1,000 folders, 50 of which begin with the same letter; so the same page can
-be asked for in ten thousand keys and in a million, which shows whether its cost grows with the
-skipped keys.
+The keys are spread evenly over 1,000 folders, 50 for each initial letter. The same page can
+therefore be requested from ten thousand keys and from a million, which shows whether its cost grows
+with the number of skipped keys.
 """
 
 import enum
@@ -34,22 +34,22 @@ class Page(enum.Enum):
 
 @dataclass(frozen=True, slots=True)
 class ListPages:
-    """ListObjectsV2, one kind of page out of `object_count` keys (a multiple of 1,000)."""
+    """Requests a type of ListObjectsV2 page from `object_count` keys (a multiple of 1,000)."""
 
     object_count: int
     page: Page
 
     @property
     def name(self) -> str:
-        """The name in the report."""
+        """The workload's name in the report."""
         return f"{CONNECTION_COUNT} clients LIST {self.page.value} of {self.object_count}"
 
     def prepare(self, store: Store) -> None:
-        """Put the objects, unless an earlier workload or run has put them all."""
+        """Upload the objects, unless an earlier workload or run has already done so."""
         put_listed(store, self.object_count)
 
     def stage(self, store: Store) -> Staged:
-        """Sign pages from all over the keys; the rows of every answer are counted."""
+        """Sign requests for pages across the key space. Each response's entry count is checked."""
         requests = list(self.requests(store))
         shown = b"<Key>" if self.page is Page.KEYS else b"<CommonPrefixes>"
         expected = FOLDERS_PER_LETTER if self.page is Page.SOME_FOLDERS else PAGE_COUNT
@@ -69,7 +69,7 @@ class ListPages:
         )
 
     def requests(self, store: Store) -> Iterator[Request]:
-        """The requests, signed."""
+        """Yield the signed requests."""
         signer = store.signer()
         prefix = listed_prefix(self.object_count)
         if self.page is Page.ALL_FOLDERS:
@@ -78,27 +78,27 @@ class ListPages:
             for letter in LETTERS:
                 yield _list(signer, store, {"prefix": prefix + letter, "delimiter": "/"})
         else:
-            # A whole page follows on each of these folders.
+            # At least a full page of keys follows each of these folders.
             in_folder = self.object_count // FOLDER_COUNT
             for folder in folders()[: FOLDER_COUNT - max(1, PAGE_COUNT // in_folder) + 1 : 50]:
                 yield _list(signer, store, {"prefix": prefix, "start-after": f"{prefix}{folder}"})
 
 
 def listed_prefix(object_count: int) -> str:
-    """The beginning of the keys of a listing of that many."""
+    """Return the key prefix of the data set with `object_count` objects."""
     return f"listed-{object_count}/"
 
 
 def folders() -> list[str]:
-    """The folders' names, in the order of a listing."""
+    """Return the folder names in listing order."""
     return [f"{letter}{n:02d}" for letter in LETTERS for n in range(FOLDERS_PER_LETTER)]
 
 
 def put_listed(store: Store, object_count: int) -> None:
-    """Put `object_count` objects of one byte, evenly in folders; nothing is done a second time.
+    """Upload `object_count` one-byte objects evenly across the folders, unless they exist.
 
     Raises:
-        LoadError: A PUT failed, or some thousand took longer than minutes.
+        LoadError: A PUT failed, or a batch took longer than `SEED_SECONDS_MAX`.
     """
     prefix = listed_prefix(object_count)
     done = f"{prefix.rstrip('/')}.complete"

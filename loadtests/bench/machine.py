@@ -1,4 +1,4 @@
-"""The machine and the programs that figures were taken with, for the report."""
+"""Describes the hardware and software versions of a benchmark run for the report."""
 
 import os
 import platform
@@ -15,7 +15,7 @@ UNKNOWN = "unknown"
 
 
 def describe_machine(data_dir: Path) -> dict[str, str]:
-    """The machine, by which readers judge the figures; `data_dir` is on the stores' disk."""
+    """Describe the machine. `data_dir` identifies the file system that the stores use."""
     return {
         "cpu": _cpu_model(),
         "cores": str(os.cpu_count()),
@@ -30,7 +30,7 @@ def describe_machine(data_dir: Path) -> dict[str, str]:
 
 
 def commit() -> str:
-    """The commit of the working tree, with a mark when it has changes."""
+    """Return the working tree's commit, with a `-dirty` suffix if there are local changes."""
     return _output("git", "describe", "--always", "--dirty", "--exclude=*")
 
 

@@ -1,8 +1,8 @@
-"""What a Rucket's processes take in memory: `python -m loadtests.bench.memory`.
+"""Measure the memory usage of a Rucket server.
 
-Fills a Rucket of its own with small objects, waits until its processes are idle, and adds up their
-PSS (pages that several share count once). Then it opens many connections: silent ones, and ones
-that have asked for something and stay open.
+Starts a server, fills it with small objects, waits until it is idle and sums the proportional set
+size (PSS) of its processes, which counts shared pages once. Then measures again with many idle
+keep-alive connections open.
 """
 
 import argparse
@@ -35,7 +35,7 @@ TOO_MUCH = 3
 
 @dataclass(frozen=True, slots=True)
 class Memory:
-    """PSS of all processes together, in bytes, at each stage."""
+    """The total PSS of all server processes at each stage, in bytes."""
 
     object_count: int
     empty: int
@@ -46,11 +46,11 @@ class Memory:
 
     @property
     def per_connection(self) -> float:
-        """The memory of an idle connection."""
+        """The memory used by each idle connection, in bytes."""
         return (self.with_connections - self.filled) / self.connection_count
 
     def lines(self) -> list[str]:
-        """The figures for people."""
+        """Format the results as human-readable lines."""
         with_connections = self.with_connections / MIB
         return [
             f"{'empty':<28}{self.empty / MIB:8.1f} MiB",
@@ -68,10 +68,10 @@ def measure_memory(
     connection_count: int,
     say: Callable[[str], None],
 ) -> Memory:
-    """Fill, wait, measure; then connections.
+    """Measure memory when the server is empty, filled, and holding idle connections.
 
     Raises:
-        EndpointError, LoadError: The store is not there or answers otherwise than expected.
+        EndpointError, LoadError: The store is unreachable or sends an unexpected response.
     """
     processes = ProcessTree(pid)
     store = Store(endpoint)
@@ -100,10 +100,10 @@ def measure_memory(
 
 
 def wait_idle(processes: ProcessTree) -> None:
-    """Return when the processes take hardly any CPU time.
+    """Wait until the processes use almost no CPU time.
 
     Raises:
-        EndpointError: They go on and on.
+        EndpointError: The processes did not become idle in time.
     """
     until = time.monotonic() + IDLE_TIMEOUT_S
     while time.monotonic() < until:
@@ -115,7 +115,7 @@ def wait_idle(processes: ProcessTree) -> None:
 
 
 def _open_connection(endpoint: Endpoint, stack: ExitStack) -> None:
-    """A connection that has served a request and is kept."""
+    """Open a connection, send a request and keep the connection open."""
     connection = HTTPConnection(endpoint.host, endpoint.port, timeout=OPEN_TIMEOUT_S)
     stack.callback(connection.close)
     try:
@@ -129,7 +129,7 @@ def _open_connection(endpoint: Endpoint, stack: ExitStack) -> None:
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Measure, print, and return 3 if it is too much."""
+    """Print the measurements. Returns 3 if the memory usage exceeds the limit."""
     parser = argparse.ArgumentParser(prog="python -m loadtests.bench.memory", description=__doc__)
     parser.add_argument(
         "--objects", type=int, default=1_000_000, help="number of objects, a multiple of 1000"

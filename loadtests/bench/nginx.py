@@ -1,6 +1,6 @@
-"""An nginx that serves a directory, as the limit of any server of bytes here.
+"""Runs nginx on a directory, as the upper bound for serving bytes on this machine.
 
-Its settings are Debian's defaults where they matter: sendfile, one worker a core, an access log.
+The relevant settings are Debian's defaults: sendfile, a worker per core and an access log.
 """
 
 import os
@@ -45,10 +45,10 @@ http {{
 
 
 def nginx_program() -> str:
-    """The path of nginx.
+    """Return the path of the nginx binary.
 
     Raises:
-        EndpointError: It isn't installed.
+        EndpointError: nginx is not installed.
     """
     found = shutil.which("nginx", path=f"{os.environ.get('PATH', '')}:/usr/sbin")
     if found is None:
@@ -58,10 +58,10 @@ def nginx_program() -> str:
 
 @contextmanager
 def serving(root: Path, directory: Path) -> Iterator[int]:
-    """Serve the files below `root`; yield the port. Its own files go into `directory`.
+    """Serve the files under `root` and yield the port. nginx keeps its state in `directory`.
 
     Raises:
-        EndpointError: nginx isn't installed or doesn't start.
+        EndpointError: nginx is not installed or does not start.
     """
     port = free_port()
     config = directory / "nginx.conf"

@@ -1,4 +1,4 @@
-"""A server's processes: their CPU time, and a Rucket started for the benchmark alone."""
+"""Measures the CPU time and memory of server processes, and starts a server for benchmarks."""
 
 import os
 import signal
@@ -17,7 +17,7 @@ import psutil
 from loadtests.bench.endpoints import Endpoint, EndpointError
 
 LOOPBACK = "127.0.0.1"
-READY_TIMEOUT_S = 120.0  # on a machine that has other work, too
+READY_TIMEOUT_S = 120.0  # Allows for a heavily loaded machine.
 STOP_TIMEOUT_S = 30.0
 LOG_TAIL_LINES = 30
 
@@ -34,7 +34,7 @@ port = {metrics_port}
 
 
 class ProcessTree:
-    """Processes and their descendants, whose CPU time never goes backwards."""
+    """A set of processes and their descendants, with a monotonic total CPU time."""
 
     def __init__(self, *pids: int) -> None:
         try:
@@ -43,7 +43,7 @@ class ProcessTree:
             raise EndpointError(f"there is no process {error.pid}") from error
 
     def cpu_s(self) -> float:
-        """User and system time of all of them, also of ended ones."""
+        """Return the total user and system time, including processes that have exited."""
         total = 0.0
         for process in self._members():
             try:
@@ -54,7 +54,7 @@ class ProcessTree:
         return total
 
     def pss_bytes(self) -> int:
-        """Proportional memory of all of them: shared pages count once."""
+        """Return the total proportional set size (PSS), which counts shared pages once."""
         total = 0
         for process in self._members():
             try:
@@ -69,12 +69,14 @@ class ProcessTree:
 
 @contextmanager
 def own_rucket(data_dir: Path | None) -> Iterator[tuple[Endpoint, int]]:
-    """Start `rucket serve` with its default settings on free ports; yield endpoint and pid.
+    """Start `rucket serve` with default settings on free ports, and yield its endpoint and PID.
 
-    The data lies in a new directory below `data_dir` (or the temporary directory) and is removed.
+    The data is stored in a new directory under `data_dir` (or the temporary directory), which is
+    deleted on exit.
 
     Raises:
-        EndpointError: The server ended or was not ready in time; has the end of its log.
+        EndpointError: The server exited or was not ready in time. The message includes the end
+            of its log.
     """
     if data_dir is not None:
         data_dir.mkdir(parents=True, exist_ok=True)
@@ -105,7 +107,7 @@ def own_rucket(data_dir: Path | None) -> Iterator[tuple[Endpoint, int]]:
 
 
 def rucket_program() -> Path:
-    """The `rucket` command beside the Python that runs the benchmark."""
+    """Return the path of the `rucket` command in the current Python environment."""
     return Path(sys.executable).with_name("rucket")
 
 
@@ -144,7 +146,7 @@ def _stop(process: subprocess.Popen[bytes]) -> None:
 
 
 def free_port() -> int:
-    """A port that was free a moment ago."""
+    """Return a port that was free at the time of the call."""
     with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as bound:
         bound.bind((LOOPBACK, 0))
         return int(bound.getsockname()[1])

@@ -1,8 +1,7 @@
-"""Replication between two regions: `python -m loadtests.bench.regions`.
+"""Benchmark replication between two regions.
 
-How long an object takes to the other region, how a region catches up that was away, and what is
-lost and for how long when one dies. Both run on this machine and share its processors and its disk
-with their clients.
+Measures replication lag, the time to catch up after an outage, and the data loss and failover time
+when a region crashes. Both regions and their clients share this machine's CPUs and disk.
 """
 
 import argparse
@@ -42,7 +41,7 @@ DEFAULT_REPORT = Path("dist/regions")
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Measure, print, and write a report when all went well; however it ends, no server is left."""
+    """Run the benchmark and write a report if it succeeds. All servers are stopped on exit."""
     return run_command(_parser(), arguments)
 
 

@@ -1,6 +1,4 @@
-"""Clients of two regions: they write into one at a steady pace, and look for the objects in the
-other.
-"""
+"""Clients that write to one region at a steady rate and poll for the objects in the other."""
 
 import threading
 import time
@@ -25,11 +23,11 @@ PAGE_SIZE = 1000
 
 
 class Acknowledged(NamedTuple):
-    """An answer to a write.
+    """The acknowledgement of a write.
 
     Attributes:
-        region: the number of the one that gave it.
-        client: the number of the one that got it.
+        region: The number of the region that acknowledged the write.
+        client: The number of the client that sent the write.
     """
 
     at_s: float
@@ -38,17 +36,17 @@ class Acknowledged(NamedTuple):
 
 
 class Writers:
-    """Clients that put numbered objects, all together so many a second, until the context ends.
+    """Clients that upload numbered objects at a fixed total rate until the context exits.
 
-    Each uses the first store until that fails it, and then the next one, beginning with the object
-    that it had no answer for.
+    Each client uses the first store until a request fails. The client then fails over to the next
+    store and retries the unacknowledged object.
 
     Args:
-        stores: the same bucket, in each region that the clients know.
-        heard: hears of each answer, by the number of the object.
+        stores: The same bucket in each region that the clients may use.
+        heard: Called with the object number and the time of each acknowledgement.
 
     Attributes:
-        acknowledged: by the number of the object.
+        acknowledged: The acknowledgements by object number.
     """
 
     def __init__(
@@ -76,23 +74,23 @@ class Writers:
         ]
 
     def __enter__(self) -> Self:
-        """Begin."""
+        """Start the client threads."""
         self.started_s = time.monotonic()
         for thread in self._threads:
             thread.start()
         return self
 
     def __exit__(self, *_: object) -> None:
-        """End after the requests under way."""
+        """Stop the clients after their in-flight requests finish."""
         self._is_stopping = True
         for thread in self._threads:
             thread.join()
 
     def go_on(self, seconds: float) -> None:
-        """Return when they have written for so long, or all objects.
+        """Wait until the clients have run for `seconds` or have written all objects.
 
         Raises:
-            LoadError: A client knows no region any more that answers.
+            LoadError: A client's requests failed in every region.
         """
         end_s = self.started_s + seconds
         while time.monotonic() < end_s and any(thread.is_alive() for thread in self._threads):
@@ -101,10 +99,10 @@ class Writers:
         self.check()
 
     def check(self) -> None:
-        """See whether all clients go on.
+        """Verify that no client has failed.
 
         Raises:
-            LoadError: One knows no region any more that answers.
+            LoadError: A client's requests failed in every region.
         """
         if self._errors:
             raise LoadError(f"a client has failed: {self._errors[0]}") from self._errors[0]
@@ -140,19 +138,19 @@ class Writers:
 
 
 class Readers:
-    """Clients that get objects again and again until they are there.
+    """Clients that poll for objects until they appear.
 
-    A look comes ever later: when an object arrives is known to within 10 ms and a fifth of the time
-    that it took.
+    The polling interval grows over time. Each arrival time is accurate to within 10 ms plus a fifth
+    of the object's lag.
 
     Args:
-        store: where they look.
-        size_bytes: of each object.
-        headers: have a region answer from its own data.
+        store: The store to poll.
+        size_bytes: The size of each object.
+        headers: Request headers that make the region serve only its local data.
 
     Attributes:
-        arrived_s: by the number of the object.
-        wanted: the numbers of all that were looked for.
+        arrived_s: The arrival times by object number.
+        wanted: The numbers of all objects that have been polled for.
     """
 
     def __init__(
@@ -172,20 +170,20 @@ class Readers:
         ]
 
     def __enter__(self) -> Self:
-        """Begin."""
+        """Start the client threads."""
         for thread in self._threads:
             thread.start()
         return self
 
     def __exit__(self, *_: object) -> None:
-        """End after the requests under way."""
+        """Stop the clients after their in-flight requests finish."""
         for reader in range(READER_COUNT):
             self._due.put((-1.0, reader, 0.0, None))
         for thread in self._threads:
             thread.join()
 
     def look_for(self, number: int, since_s: float) -> None:
-        """Look for an object from now on."""
+        """Start polling for an object."""
         head = self._signer.head(
             "GET",
             self._store.path(object_key(self._prefix, number)),
@@ -197,10 +195,10 @@ class Readers:
         self._due.put((since_s, number, since_s, request))
 
     def await_all(self, timeout_s: float) -> None:
-        """Return when all wanted objects have arrived, or the time is over.
+        """Wait until all wanted objects have arrived or the timeout expires.
 
         Raises:
-            LoadError: The region has answered with an error.
+            LoadError: The region returned an error.
         """
         deadline_s = time.monotonic() + timeout_s
         while len(self.arrived_s) < len(self.wanted) and time.monotonic() < deadline_s:
@@ -230,7 +228,7 @@ class Readers:
 
 
 class Listing:
-    """How many of the objects numbered from 0 there are without a gap."""
+    """Tracks how many consecutively numbered objects, starting from 0, a store lists."""
 
     def __init__(self, store: Store, prefix: str) -> None:
         self._s3 = store.s3()
@@ -239,7 +237,7 @@ class Listing:
         self.whole_count = 0
 
     def look(self, object_count: int) -> int:
-        """Go on from the last one that was there; returns up to where all are."""
+        """Resume listing after the last object found, and return the consecutive count."""
         while self.whole_count < object_count:
             last = object_key(self._prefix, self.whole_count - 1)
             listed = keys_of(
@@ -258,7 +256,7 @@ class Listing:
 
 
 def whole_until(keys: Sequence[str], prefix: str, first: int) -> int:
-    """How many of these keys, in order, are the objects numbered from `first` on without a gap."""
+    """Count the leading `keys` that are numbered consecutively from `first`."""
     for place, key in enumerate(keys):
         if key != object_key(prefix, first + place):
             return place
@@ -266,7 +264,7 @@ def whole_until(keys: Sequence[str], prefix: str, first: int) -> int:
 
 
 def list_numbers(store: Store, prefix: str) -> set[int]:
-    """The numbers of all objects that there are."""
+    """Return the numbers of all objects under `prefix`."""
     keys = keys_of(store.s3(), Bucket=store.bucket, Prefix=f"{prefix}/")
     return {int(key.rpartition("/")[2]) for key in keys}
 

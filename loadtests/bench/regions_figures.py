@@ -1,4 +1,4 @@
-"""The figures of two regions. Pure."""
+"""Result types and statistics for the replication benchmark."""
 
 import math
 from collections import Counter
@@ -15,15 +15,15 @@ LAG_S_MAX = 5.0
 
 @dataclass(frozen=True, slots=True)
 class Lag:
-    """How long objects took from one region to the other while clients wrote steadily.
+    """The replication lag between two regions under a steady write load.
 
     Attributes:
-        wanted_per_second, per_second: writes, as they should be and as they were answered.
-        points: of each object that was looked for, the second in which its write was answered and
-            how many seconds later it could be read.
-        missing_count: of these, how many didn't arrive in time.
-        said_s: the lag that the region itself reported each half second; empty where it gives none.
-        others_cores: how many cores other processes of the machine kept busy meanwhile.
+        wanted_per_second, per_second: The requested and the achieved write rate.
+        points: The acknowledgement time and the lag of each sampled object, in seconds.
+        missing_count: The number of sampled objects that did not arrive in time.
+        said_s: The lag that the source region reported every half second. Empty if the server
+            has no such metric.
+        others_cores: The number of cores that unrelated processes used during the measurement.
     """
 
     pair: str
@@ -35,28 +35,30 @@ class Lag:
     others_cores: float
 
     def at(self, share: float) -> float | None:
-        """The longest time of that share of the objects; None where too many are missing."""
+        """Return the lag at the given quantile, or None if too many objects never arrived."""
         taken = [lag_s for _, lag_s in self.points]
         found = percentile([*taken, *[float("inf")] * self.missing_count], share)
         return None if found == float("inf") else found
 
     @property
     def is_as_aimed(self) -> bool:
-        """Whether hardly any object took longer than it should."""
+        """Whether the p99 lag is below `LAG_S_MAX`."""
         p99_s = self.at(0.99)
         return p99_s is not None and p99_s < LAG_S_MAX
 
 
 @dataclass(frozen=True, slots=True)
 class CatchUp:
-    """How a region caught up with writes from while it was away.
+    """How quickly a region caught up with the writes that it missed during an outage.
 
     Attributes:
-        written_in_s: how long the writing took.
-        points: seconds from its start, and how many objects it had without a gap.
-        ready_after_s: from its start until it served clients.
-        whole_after_s: from its start; None where it didn't get all in time.
-        said_after_s: when the other region reported no backlog any more, if it has such a metric.
+        written_in_s: The time taken to write the objects.
+        points: The progress, as (seconds since the restart, consecutive objects present).
+        ready_after_s: Time from the restart until the region served clients.
+        whole_after_s: Time from the restart until all objects were present. None after a
+            timeout.
+        said_after_s: Time until the source region reported an empty backlog, if it has such a
+            metric.
     """
 
     pair: str
@@ -71,30 +73,31 @@ class CatchUp:
 
     @property
     def per_second(self) -> float | None:
-        """Objects that it got, from when it was ready."""
+        """The objects received per second, measured from when the region was ready."""
         if self.whole_after_s is None:
             return None
         return self.object_count / (self.whole_after_s - self.ready_after_s)
 
     @property
     def mb_per_second(self) -> float | None:
-        """The same in bytes."""
+        """The catch-up rate in MB/s."""
         return None if self.per_second is None else self.per_second * self.size_bytes / MB
 
 
 @dataclass(frozen=True, slots=True)
 class Death:
-    """The losses of writes when the region that took them died at once.
+    """The data loss and failover time after the region that was receiving writes crashed.
 
     Attributes:
-        per_second: writes answered before.
-        lost_count: of those that it had answered, how many the other region hadn't got.
-        lost_s: from the answer to the oldest of them to the region's last one.
-        said: the backlog that the region itself had last reported.
-        waits_s: of each client, from the death until the other region answered a write of its.
-        back_after_s: from the region's start until both had every object that either had answered.
-        answers: by each tenth of a second, counted from the death: writes that the region which
-            died answered, and those of the other one.
+        per_second: The write rate before the crash.
+        lost_count: The number of acknowledged writes that had not reached the other region.
+        lost_s: Time from the oldest lost write to the crashed region's last acknowledgement.
+        said: The last backlog that the crashed region reported.
+        waits_s: For each client, the time from the crash until the other region acknowledged a
+            write.
+        back_after_s: Time from the restart until both regions had every acknowledged object.
+        answers: For each tenth of a second relative to the crash, the writes acknowledged by
+            the crashed region and by the other region.
     """
 
     per_second: float
@@ -109,7 +112,7 @@ class Death:
 def lag_points(
     acknowledged: Mapping[int, Acknowledged], arrived_s: Mapping[int, float], started_s: float
 ) -> tuple[tuple[float, float], ...]:
-    """When each object's write was answered, and how much later it could be read elsewhere."""
+    """Return the acknowledgement time and the replication lag of each object that arrived."""
     return tuple(
         (acknowledged[number].at_s - started_s, max(0.0, at_s - acknowledged[number].at_s))
         for number, at_s in sorted(arrived_s.items())
@@ -117,15 +120,16 @@ def lag_points(
 
 
 def rate(acknowledged: Mapping[int, Acknowledged], started_s: float) -> float:
-    """Writes answered a second; there is one at least."""
+    """Return the acknowledged writes per second. `acknowledged` must not be empty."""
     return len(acknowledged) / (max(each.at_s for each in acknowledged.values()) - started_s)
 
 
 def lost_with(
     region: int, acknowledged: Mapping[int, Acknowledged], there: set[int]
 ) -> tuple[int, float]:
-    """The lost objects that a region had acknowledged, and the seconds from the answer to the
-    oldest of them to the region's last one.
+    """Return the number of writes lost with a region, and the time span of the loss.
+
+    The span runs from the oldest lost write to the region's last acknowledgement.
     """
     answered_s = {
         number: each.at_s for number, each in acknowledged.items() if each.region == region
@@ -137,7 +141,7 @@ def lost_with(
 def first_answers(
     region: int, acknowledged: Mapping[int, Acknowledged], since_s: float
 ) -> Sequence[float]:
-    """How long after a moment each client had its first answer of a region."""
+    """Return each client's time from `since_s` to its first acknowledgement from `region`."""
     first: dict[int, float] = {}
     for each in acknowledged.values():
         if each.region == region:
@@ -148,7 +152,7 @@ def first_answers(
 def by_tenths(
     acknowledged: Mapping[int, Acknowledged], since_s: float
 ) -> tuple[tuple[float, int, int], ...]:
-    """Answers of both regions in each tenth of a second before and after a moment."""
+    """Count each region's acknowledgements per tenth of a second, relative to `since_s`."""
     found = Counter(
         (math.floor((each.at_s - since_s) * 10), each.region) for each in acknowledged.values()
     )
@@ -160,7 +164,7 @@ def by_tenths(
 
 
 def nothing_since(said: Sequence[tuple[float, Backlog]]) -> float | None:
-    """Since when a region has reported no backlog; None while there is one."""
+    """Return the time since which the reported backlog has been empty, or None if it is not."""
     since_s = None
     for at_s, backlog in reversed(said):
         if backlog.record_count:

@@ -1,4 +1,4 @@
-"""The measurements between two regions, be they Rucket's or a peer's."""
+"""Measures replication between two regions of Rucket or of another server."""
 
 import threading
 import time
@@ -37,7 +37,7 @@ SETTLED_S = 1.0
 
 
 class Amount(NamedTuple):
-    """How much is written: until the first of these is reached."""
+    """The limits on how much to write. Writing stops at whichever is reached first."""
 
     object_count: int
     size_bytes: int
@@ -45,10 +45,10 @@ class Amount(NamedTuple):
 
 
 class Watch:
-    """Asks a region again and again for the other one's backlog, until the context ends.
+    """Polls a region for its replication backlog until the context exits.
 
     Attributes:
-        said: with the moment of each answer; empty where the region doesn't report it.
+        said: The reported backlogs with their timestamps. Empty if the server reports none.
     """
 
     def __init__(self, region: Region) -> None:
@@ -58,12 +58,12 @@ class Watch:
         self.said: list[tuple[float, Backlog]] = []
 
     def __enter__(self) -> Self:
-        """Begin."""
+        """Start polling."""
         self._thread.start()
         return self
 
     def __exit__(self, *_: object) -> None:
-        """End after the question under way."""
+        """Stop polling after the in-flight request finishes."""
         self._is_over.set()
         self._thread.join()
 
@@ -75,10 +75,10 @@ class Watch:
 
 
 class Others:
-    """The cores that other programs than the regions and the clients keep busy.
+    """Measures the CPU usage of all processes other than the regions and the clients.
 
     Attributes:
-        cores: on average, once the context has ended.
+        cores: The average number of busy cores. Available after the context exits.
     """
 
     def __init__(self, pair: Pair) -> None:
@@ -87,7 +87,7 @@ class Others:
         self.cores = 0.0
 
     def __enter__(self) -> Self:
-        """Begin."""
+        """Record the starting time and CPU usage."""
         self._started = time.monotonic(), self._busy_s()
         return self
 
@@ -107,10 +107,10 @@ class Others:
 
 
 def measure_lag(pair: Pair, per_second: int, seconds: int, patience_s: float) -> Lag:
-    """Write steadily into the first region, and look for some of it in the second one.
+    """Write steadily to the first region, and poll for a sample of the objects in the second.
 
     Raises:
-        LoadError: A region has failed a client.
+        LoadError: A request failed.
     """
     source, target = pair.stores
     prefix = source.new_prefix("lag")
@@ -139,10 +139,10 @@ def measure_lag(pair: Pair, per_second: int, seconds: int, patience_s: float) ->
 
 
 def measure_catching_up(pair: Pair, size_bytes: int, written: Amount, patience_s: float) -> CatchUp:
-    """Have the second region away while objects are written, and see when it has them all.
+    """Write objects while the second region is down, then restart it and time its catch-up.
 
     Raises:
-        LoadError: A region has failed a client, or other bytes have arrived than were written.
+        LoadError: A request failed, or a replicated object has the wrong content.
     """
     source, target = pair.stores
     prefix = source.new_prefix("away")
@@ -182,7 +182,7 @@ def measure_catching_up(pair: Pair, size_bytes: int, written: Amount, patience_s
 
 
 def _write(store: Store, prefix: str, size_bytes: int, amount: Amount) -> tuple[int, float]:
-    """Put objects as fast as they are taken; returns how many, and the seconds that it took."""
+    """Upload objects as fast as possible, and return their count and the elapsed seconds."""
     object_count = min(amount.object_count, amount.size_bytes // size_bytes)
     written, taken_s = 0, 0.0
     while written < object_count and taken_s < amount.seconds:
@@ -195,11 +195,11 @@ def _write(store: Store, prefix: str, size_bytes: int, amount: Amount) -> tuple[
 
 
 def measure_death(pair: Pair, per_second: int, seconds: int, patience_s: float) -> Death:
-    """Kill the first region while clients write into it, which then go on in the second one.
+    """Kill the first region under write load, so that the clients fail over to the second.
 
     Raises:
-        LoadError: The second region has failed a client, too, or the first one came back without an
-            acknowledged object.
+        LoadError: A request to the second region also failed, or an acknowledged object is
+            missing after the first region restarts.
     """
     prefix = pair.stores[0].new_prefix("death")
     object_count = per_second * (seconds + int(SWITCH_TIMEOUT_S))
@@ -227,7 +227,7 @@ def measure_death(pair: Pair, per_second: int, seconds: int, patience_s: float) 
 
 
 def _await_switch(writers: Writers, died_s: float) -> None:
-    """Return once every client has written into the second region."""
+    """Wait until every client has written to the second region."""
     while time.monotonic() - died_s < SWITCH_TIMEOUT_S:
         writers.check()
         if len(first_answers(1, dict(writers.acknowledged), died_s)) == WRITER_COUNT:
@@ -237,7 +237,7 @@ def _await_switch(writers: Writers, died_s: float) -> None:
 
 
 def _settled(store: Store, prefix: str) -> set[int]:
-    """The objects once no more arrive."""
+    """Wait until no more objects arrive, and return the numbers of the objects present."""
     there: set[int] = set()
     for _ in count():
         found = list_numbers(store, prefix)

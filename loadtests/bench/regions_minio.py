@@ -1,4 +1,4 @@
-"""MinIO as a peer to measure beside: a server on several drives, and two that replicate."""
+"""Runs MinIO for comparison, either as a multi-drive server or as two replicating sites."""
 
 import os
 import secrets
@@ -23,19 +23,20 @@ STOP_TIMEOUT_S = 30.0
 PROBE_TIMEOUT_S = 2.0
 JOIN_TRIES = 5
 ACCESS_KEY = "bench"
-# Else a site gets objects that haven't arrived yet from the other one.
+# Without this header, a site proxies reads of unreplicated objects to the other site.
 READ_HEADERS = {"x-minio-source-proxy-request": "false"}
 
 
 class MinioServer:
-    """One server, with MinIO's default settings, but that its folders may share the system's drive.
+    """A MinIO server with default settings, except that it may use the system drive.
 
     Args:
-        program: `minio`.
-        folder: its own.
-        secret: of its root user.
-        drive_count: folders in place of drives; objects are erasure coded over several.
-        command_prefix: runs its command, and becomes that process.
+        program: The path of the `minio` binary.
+        folder: The server's directory.
+        secret: The root user's password.
+        drive_count: The number of directories to use as drives. With several, objects are
+            erasure-coded.
+        command_prefix: A wrapper command that must `exec` the server.
     """
 
     def __init__(
@@ -56,16 +57,16 @@ class MinioServer:
 
     @property
     def pid(self) -> int:
-        """Of its only process."""
+        """The ID of the server's only process."""
         assert self._process is not None, "it has been started"
         return self._process.pid
 
     def start(self) -> None:
-        """Run it until it is ready, with the data that it has.
+        """Start the server on its existing data and wait until it is ready.
 
         Raises:
-            EndpointError: It can't be run, or ended.
-            WaitTimeout: It isn't ready in time.
+            EndpointError: The server could not be started, or it exited.
+            WaitTimeout: The server was not ready in time.
         """
         for drive in self._drives:
             drive.mkdir(parents=True, exist_ok=True)
@@ -76,8 +77,9 @@ class MinioServer:
             "MINIO_ROOT_USER": self.endpoint.access_key,
             "MINIO_ROOT_PASSWORD": self.endpoint.secret_key,
             "MINIO_BROWSER": "off",
-            "MINIO_UPDATE": "off",  # it would ask its makers for news
-            # It refuses several folders on the system's drive: that one is smaller than this.
+            "MINIO_UPDATE": "off",  # Disable the online update check.
+            # MinIO rejects multiple directories on the root drive, which it identifies by a size
+            # below this threshold.
             "MINIO_ROOTDRIVE_THRESHOLD_SIZE": "1",
         }
         command = [str(self._program), "server", *map(str, self._drives), "--address", address]
@@ -108,11 +110,11 @@ class MinioServer:
             return False
 
     def backlog(self) -> Backlog | None:
-        """None: MinIO has no figure for the other site's backlog."""
+        """Return None, because MinIO does not report the other site's backlog."""
         return None
 
     def stop(self) -> None:
-        """End it; its data stays."""
+        """Stop the server and keep its data."""
         if self._process is None or self._process.poll() is not None:
             return
         self._process.send_signal(signal.SIGTERM)
@@ -127,10 +129,10 @@ class MinioServer:
 def minio_server(
     folder: Path, program: Path, drive_count: int, command_prefix: tuple[str, ...] = ()
 ) -> Iterator[MinioServer]:
-    """A server that runs, of a MinIO that is there already; ended when the context ends.
+    """Run a server from an existing MinIO binary until the context exits.
 
     Raises:
-        EndpointError: The program can't be run.
+        EndpointError: The binary could not be run.
     """
     server = MinioServer(program, folder, secrets.token_hex(16), drive_count, command_prefix)
     try:
@@ -143,15 +145,15 @@ def minio_server(
 
 @contextmanager
 def minio_pair(folder: Path, minio: Path, mc: Path) -> Iterator[Pair]:
-    """Two sites of a MinIO that is there already; ended when the context ends.
+    """Run two replicating sites from an existing MinIO binary until the context exits.
 
     Args:
-        folder: for their data.
-        minio: the server.
-        mc: the client, which has the sites replicate.
+        folder: The directory for the sites' data.
+        minio: The server binary.
+        mc: The client binary, which is used to configure replication.
 
     Raises:
-        EndpointError: One of the programs can't be run or refuses.
+        EndpointError: Either binary could not be run or reported an error.
     """
     secret = secrets.token_hex(16)
     one, two = (MinioServer(minio, folder / name, secret) for name in SITES)
@@ -174,7 +176,8 @@ def _join(mc: Path, folder: Path, sites: tuple[MinioServer, MinioServer]) -> Non
         environment[f"MC_HOST_{name}"] = f"http://{address}"
     command = [str(mc), "--config-dir", str(folder / "mc"), "--quiet", "--json"]
     said = ""
-    for _ in range(JOIN_TRIES):  # a new site refuses for a moment after it is ready
+    # A new site rejects this command for a moment after it reports ready.
+    for _ in range(JOIN_TRIES):
         try:
             done = subprocess.run(
                 [*command, "admin", "replicate", "add", *SITES],

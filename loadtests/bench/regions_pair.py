@@ -1,4 +1,4 @@
-"""Two regions of one make on this machine that hold the same objects, for a benchmark alone."""
+"""Runs two replicating regions of the same server on this machine for a benchmark."""
 
 import re
 import secrets
@@ -28,10 +28,10 @@ TIMEOUT_S = 2.0
 
 @dataclass(frozen=True, slots=True)
 class Backlog:
-    """The other region's backlog, as a region itself reports it.
+    """The replication backlog that a region reports for the other region.
 
     Attributes:
-        lag_s: the age of its oldest change.
+        lag_s: The age of the oldest unreplicated change.
     """
 
     record_count: int
@@ -39,7 +39,7 @@ class Backlog:
 
 
 class Region(Protocol):
-    """One of the two."""
+    """A server that acts as a region in the benchmark."""
 
     @property
     def endpoint(self) -> Endpoint:
@@ -48,25 +48,25 @@ class Region(Protocol):
 
     @property
     def pid(self) -> int:
-        """Of the process that all others descend from."""
+        """The ID of the server's root process."""
         ...
 
     def start(self) -> None:
-        """Run it until it is ready, with the data that it has."""
+        """Start the server on its existing data and wait until it is ready."""
         ...
 
     def backlog(self) -> Backlog | None:
-        """The other region's backlog, where this one reports it."""
+        """Return the other region's replication backlog, if this server reports it."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Pair:
-    """Both regions, which run, and a bucket that they share.
+    """Two running regions and a bucket that replicates between them.
 
     Attributes:
-        stores: clients' views of the same bucket, in the regions' order.
-        read_headers: have a region answer from its own data.
+        stores: The shared bucket in each region, in the order of `regions`.
+        read_headers: Request headers that make a region serve only its local data.
     """
 
     name: str
@@ -82,11 +82,11 @@ class Pair:
 def share_bucket(
     name: str, regions: tuple[Region, Region], read_headers: Mapping[str, str] | None = None
 ) -> Pair:
-    """Make a bucket in the first region; return once the second one has it.
+    """Create a bucket in the first region and wait until it reaches the second.
 
     Raises:
-        EndpointError: The first one refuses.
-        WaitTimeout: It doesn't get to the second one.
+        EndpointError: The bucket could not be created.
+        WaitTimeout: The bucket did not replicate in time.
     """
     first = Store(regions[0].endpoint)
     first.open()
@@ -103,10 +103,10 @@ def share_bucket(
 
 
 class RucketRegion:
-    """A server that is a region.
+    """A single Rucket server that acts as a region.
 
     Args:
-        servers: all regions, of which it is the one with this number.
+        servers: The servers of both regions. `number` selects this region's server.
     """
 
     def __init__(self, servers: Sequence[OwnServer], number: int) -> None:
@@ -128,11 +128,11 @@ class RucketRegion:
         )
 
     def start(self) -> None:
-        """Run it until it is ready, with the data that it has."""
+        """Start the server on its existing data and wait until it is ready."""
         (self.pid,) = self._server.start().pids
 
     def backlog(self) -> Backlog | None:
-        """The other region's backlog, from this one's metrics; None while there are none."""
+        """Read the other region's backlog from this server's metrics, if they are available."""
         port = self._server.plan.settings.metrics_port
         try:
             text = httpx.get(f"http://{HOST}:{port}/metrics", timeout=TIMEOUT_S, trust_env=False)
@@ -142,7 +142,7 @@ class RucketRegion:
 
 
 def read_backlog(metrics: str, region: str) -> Backlog | None:
-    """The backlog of a region, from another one's metrics."""
+    """Parse the backlog of `region` from the metrics of the region that replicates to it."""
     found = [
         re.search(rf'^rucket_replication_{name}{{region="{region}"}} (\S+)$', metrics, re.MULTILINE)
         for name in ("backlog_records", "lag_seconds")
@@ -154,7 +154,7 @@ def read_backlog(metrics: str, region: str) -> Backlog | None:
 
 @contextmanager
 def rucket_pair(folder: Path) -> Iterator[Pair]:
-    """Two Ruckets with their default settings; ended when the context ends."""
+    """Run two replicating Rucket servers with default settings until the context exits."""
     ports = list(find_free(HOST, 3 * len(NAMES)))
     root = new_root()
     places = [f"{name}={HOST}:{ports.pop()}" for name in NAMES]

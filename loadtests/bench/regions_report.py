@@ -1,4 +1,4 @@
-"""The report on two regions: on the terminal, as a page with plots, for programs."""
+"""Renders the replication benchmark's report as terminal tables, HTML and JSON."""
 
 import json
 from collections.abc import Mapping, Sequence
@@ -51,7 +51,7 @@ DEATH_METHOD = (
 
 @dataclass(frozen=True, slots=True)
 class RegionsReport:
-    """All that is known when every run has ended well."""
+    """The results of a completed replication benchmark."""
 
     command: str
     date: str
@@ -63,19 +63,19 @@ class RegionsReport:
 
 
 def report_files(report: RegionsReport) -> dict[str, str | bytes]:
-    """The files of a report."""
+    """Return the report's files by name."""
     text = json.dumps({"format_version": FORMAT_VERSION, **asdict(report)}, indent=2) + "\n"
     return {"index.html": html(to_page(report)), "regions.json": text}
 
 
 def print_report(report: RegionsReport, console: Console) -> None:
-    """Show the figures as tables."""
+    """Print the results as tables."""
     for table in (lag_table(report), catch_up_table(report), death_table(report)):
         print_table(table, console)
 
 
 def to_page(report: RegionsReport) -> Report:
-    """The page: figures, plots, and how each was measured."""
+    """Build the HTML report, with results, charts and a description of each method."""
     facts: tuple[tuple[str, Cell], ...] = (
         ("command", report.command),
         ("commit", report.commit),
@@ -111,7 +111,7 @@ def _verdict(lags: Sequence[Lag]) -> Verdict:
 
 
 def lag_table(report: RegionsReport) -> Table:
-    """A row for each rate and pair of regions."""
+    """Build the lag table, with a row for each write rate and pair of regions."""
     return Table(
         "from the answer in one region until it can be read in the other",
         (
@@ -144,7 +144,7 @@ def lag_table(report: RegionsReport) -> Table:
 
 
 def catch_up_table(report: RegionsReport) -> Table:
-    """A row for each size and pair of regions."""
+    """Build the catch-up table, with a row for each object size and pair of regions."""
     return Table(
         "after a region was away",
         (
@@ -179,7 +179,7 @@ def catch_up_table(report: RegionsReport) -> Table:
 
 
 def death_table(report: RegionsReport) -> Table:
-    """A row for each death."""
+    """Build the failover table, with a row for each crash."""
     return Table(
         "a region dies under load",
         (

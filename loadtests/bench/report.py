@@ -1,4 +1,4 @@
-"""The report: a table on the terminal, JSON for programs, Markdown for people."""
+"""Renders the benchmark report as a terminal table, JSON and Markdown."""
 
 import json
 from collections.abc import Mapping, Sequence
@@ -36,7 +36,7 @@ NOT_ON_TERMINAL = {"rounds min..max", "client CPU µs"}
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """All that is known when every run has ended well."""
+    """The results of a completed benchmark."""
 
     command: str
     date: str
@@ -60,12 +60,12 @@ def write_report(report: Report, directory: Path) -> None:
 
 
 def to_json(report: Report) -> str:
-    """The report as one JSON object."""
+    """Serialize the report as a JSON object."""
     return json.dumps({"format_version": FORMAT_VERSION, **asdict(report)}, indent=2) + "\n"
 
 
 def to_markdown(report: Report) -> str:
-    """The report as a page: how it was made, the machine, ratios and figures."""
+    """Render the report as Markdown, with the command, the machine and the results."""
     lines = [
         "# Benchmark",
         "",
@@ -132,7 +132,7 @@ def _client_limit_lines(report: Report) -> list[str]:
 
 
 def print_report(report: Report, console: Console) -> None:
-    """Show the figures as a table."""
+    """Print the results as a table."""
     shown = [number for number, name in enumerate(COLUMNS) if name not in NOT_ON_TERMINAL]
     table = Table(title=f"{report.commit}, {report.date}.{_caution(report)}", box=box.SIMPLE_HEAD)
     for number in shown:
@@ -155,7 +155,7 @@ def print_report(report: Report, console: Console) -> None:
 
 
 def rows(report: Report) -> list[tuple[str, ...]]:
-    """A row for each workload and store, in the order of COLUMNS."""
+    """Return a row for each workload and store, with cells in the order of `COLUMNS`."""
     ratios = {(ratio.workload, ratio.peer): ratio for ratio in report.ratios}
     return [
         _row(summary, ratios.get((summary.workload, summary.store))) for summary in report.summaries
@@ -179,7 +179,7 @@ def _row(summary: Summary, ratio: Ratio | None) -> tuple[str, ...]:
 
 
 def _number(value: float | None) -> str:
-    """Three digits at least, no decimals that say nothing."""
+    """Format a number with one decimal place, or with none if it is 100 or more."""
     if value is None:
         return NOTHING
     if value >= 100:

@@ -1,9 +1,8 @@
-"""What one request costs a cluster of three nodes, in system calls, messages and syncs:
-`python -m loadtests.bench.request_budget`.
+"""Count the system calls, messages and syncs per request in a three-node cluster.
 
-A follower is asked, one request after the other, while strace watches the processes of all nodes.
-Of the requests of a kind a cheap one counts, which a quarter undercuts: nodes have other work, and
-more of it falls into each request where the machine is busy.
+Requests are sent sequentially to a follower while strace traces all nodes. The lower quartile is
+reported for each request type, because background work inflates the counts, especially on a busy
+machine.
 """
 
 import argparse
@@ -39,7 +38,7 @@ SIZES_BYTES = {"1 KiB": KIB, "64 KiB": 64 * KIB, "1 MiB": KIB * KIB}
 METHODS = ("PUT", "GET")
 NODE_COUNT = 3
 WARM_UP_COUNT = 5
-SETTLING_S = 1.0  # until nodes read without asking the leader
+SETTLING_S = 1.0  # Time until nodes can serve reads without contacting the leader.
 SECONDS_MAX = 600.0
 CALLS = "system calls"
 SYNCS, WRITTEN = "syncs", "bytes sent and written"
@@ -49,19 +48,19 @@ ALL = "all"
 PEER = f"MinIO with {DRIVE_COUNT} drives"
 
 Budget = dict[str, dict[str, dict[str, int]]]
-"""By request, then by process, then by column."""
+"""Counts indexed by request type, then process, then column."""
 
 
 @dataclass(frozen=True, slots=True)
 class Moment:
-    """When a request of a kind began; the kind is empty at the end."""
+    """The start time of a request. An empty `kind` marks the end of a series."""
 
     kind: str
     at_s: float
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Measure and print; with --most, say whether a request has become dearer."""
+    """Print the counts. With `--most`, also check whether any request has become more expensive."""
     return run_command(_parser(), arguments)
 
 
@@ -95,10 +94,10 @@ def _table(kind: str, processes: Mapping[str, Mapping[str, int]]) -> Table:
 
 
 def measure(request_count: int, data_dir: Path | None) -> Budget:
-    """Start a cluster, and count for each kind of request.
+    """Start a cluster and measure the cost of each request type.
 
     Raises:
-        EndpointError: strace isn't there.
+        EndpointError: strace is not installed.
         LoadError: A request failed.
     """
     if shutil.which("strace") is None:
@@ -122,10 +121,10 @@ def measure(request_count: int, data_dir: Path | None) -> Budget:
 
 
 def measure_minio(program: Path, request_count: int, data_dir: Path | None) -> Budget:
-    """The same for a MinIO server with folders as drives.
+    """Measure the same requests on a MinIO server that uses directories as drives.
 
     Raises:
-        EndpointError: It can't be run.
+        EndpointError: MinIO could not be started.
         LoadError: A request failed.
     """
     with tempfile.TemporaryDirectory(prefix="rucket-budget-", dir=data_dir) as name:
@@ -137,7 +136,7 @@ def measure_minio(program: Path, request_count: int, data_dir: Path | None) -> B
 
 
 def _ask(endpoint: Endpoint, request_count: int) -> list[Moment]:
-    """Send all requests, after a warm-up; when each began."""
+    """Warm up, then send all requests and return their start times."""
     store = Store(endpoint)
     store.open()
     run_scripts(endpoint, [_requests(store, WARM_UP_COUNT, [])], SECONDS_MAX)
@@ -153,7 +152,7 @@ def _calls_in(outputs: Sequence[Path]) -> Iterator[SystemCall]:
 
 
 def totals(budget: Budget) -> Limits:
-    """The cost of a request to all processes together, as far as the gate looks at it."""
+    """Return the totals across all processes for the columns that the gate checks."""
     return {
         kind: {str(column): processes[ALL][column] for column in GATED}
         for kind, processes in budget.items()
@@ -161,7 +160,7 @@ def totals(budget: Budget) -> Limits:
 
 
 def _traced(output: Path) -> tuple[str, ...]:
-    """Has strace write down a server's system calls, and become that server."""
+    """Return a command prefix that traces a server's system calls and keeps its process ID."""
     ignored = ",".join(sorted(WAITING))
     options = ("-D", "-f", "--seccomp-bpf", "-ttt", "-yy", "-s", "0", "-e", f"trace=!{ignored}")
     return ("strace", *options, "-o", str(output))
@@ -172,7 +171,7 @@ def _threads(pid: int) -> list[int]:
 
 
 def _requests(store: Store, request_count: int, moments: list[Moment]) -> Script:
-    """Requests of each kind, one after the other; `moments` is told of each."""
+    """Yield the requests of each type in sequence, appending their start times to `moments`."""
     signer = store.signer()
     for name, size_bytes in SIZES_BYTES.items():
         for method in METHODS:
@@ -191,13 +190,14 @@ def _requests(store: Store, request_count: int, moments: list[Moment]) -> Script
 def count(
     calls: Iterable[SystemCall], moments: Sequence[Moment], threads: Mapping[int, str], port: int
 ) -> Budget:
-    """A cheap request of each kind, for each process and for all together.
+    """Return the lower-quartile cost of each request type, per process and in total.
 
     Args:
-        calls: of all threads.
-        moments: in their order. Work that a node has left then counts for the next request.
-        threads: the name of each one's process.
-        port: where clients come.
+        calls: The system calls of all threads.
+        moments: The request start times in order. Work that continues after the next request
+            starts is attributed to that request.
+        threads: The process name for each thread ID.
+        port: The port that clients connect to.
     """
     processes = [*dict.fromkeys(threads.values()), ALL]
     counts = [{process: Counter[str]() for process in processes} for _ in moments]
@@ -222,7 +222,7 @@ def count(
 
 
 def _costs(call: SystemCall, port: int) -> dict[str, int]:
-    """The columns that a call adds to, with the amounts."""
+    """Return the amount that a system call adds to each column."""
     is_written = call.name in SENDING or call.name.startswith("pwrite")
     found = {
         CALLS: 1,

@@ -1,6 +1,4 @@
-"""The gate on the cost of a request to a cluster: no more system calls, messages and syncs than
-before. Pure but for the file.
-"""
+"""The regression gate for the number of system calls, messages and syncs per cluster request."""
 
 import json
 from pathlib import Path
@@ -10,11 +8,11 @@ from loadtests.bench.endpoints import EndpointError
 FORMAT_VERSION = 1
 
 Limits = dict[str, dict[str, float]]
-"""By request, then by column."""
+"""Counts indexed by request type, then column."""
 
 
 def exceeded(found: Limits, limits: Limits, tolerance: float) -> list[str]:
-    """A line for each figure above its limit. A single call more is never too much."""
+    """Return a line for each count that exceeds its limit. One extra call is always tolerated."""
     lines = []
     for kind, columns in found.items():
         for column, count in columns.items():
@@ -25,10 +23,10 @@ def exceeded(found: Limits, limits: Limits, tolerance: float) -> list[str]:
 
 
 def read_limits(path: Path) -> Limits:
-    """The limits that `write_limits` wrote.
+    """Read the limits that `write_limits` wrote.
 
     Raises:
-        EndpointError: the file is something else.
+        EndpointError: The file is missing or invalid.
     """
     try:
         document = json.loads(path.read_text(encoding="utf-8"))
@@ -41,6 +39,6 @@ def read_limits(path: Path) -> Limits:
 
 
 def write_limits(path: Path, found: Limits) -> None:
-    """Make these counts the limits."""
+    """Store these counts as the new limits."""
     document = {"format_version": FORMAT_VERSION, "requests": found}
     path.write_text(json.dumps(document, indent=2) + "\n", encoding="utf-8")

@@ -1,4 +1,4 @@
-"""The order of runs: stores take turns within each round, the last one begins the next."""
+"""Runs the workloads against all stores, rotating the order of the stores in each round."""
 
 import gc
 import time
@@ -30,14 +30,14 @@ BOTO3_METHODS = ("PUT", "GET", "HEAD", "DELETE")
 
 @dataclass(frozen=True, slots=True)
 class Contestant:
-    """A store and, when its process is known, the meter of its CPU time."""
+    """A store under test and, if known, the processes whose CPU time is measured."""
 
     store: Store
     processes: ProcessTree | None
 
 
 def workloads(options: Options) -> list[Workload]:
-    """All workloads that the options ask for, in the report's order."""
+    """Return the workloads that the options select, in report order."""
     found: list[Workload] = [
         Boto3Requests(method, size) for size in options.sizes_bytes for method in BOTO3_METHODS
     ]
@@ -63,10 +63,10 @@ def measure(
     options: Options,
     progress: Callable[[str], None],
 ) -> list[Sample]:
-    """Run everything; the samples come in the order of workloads, rounds and stores.
+    """Run all workloads, and return the samples ordered by workload, round and store.
 
     Raises:
-        LoadError: A request failed or came back wrong; nothing may be reported then.
+        LoadError: A request failed or returned wrong data. No results may be reported.
     """
     samples = []
     for workload in chosen:

@@ -1,7 +1,7 @@
-"""Signature Version 4 in the Authorization header, for requests made before the clock runs.
+"""Signs benchmark requests with Signature Version 4 before timing starts.
 
-Pure. Source: Amazon S3 API reference, "Signature Calculations for the Authorization Header".
-Signed as today's SDKs do over plain HTTP: with the body's SHA-256, so the store must check it.
+Like current SDKs over plain HTTP, the signer includes the body's SHA-256, which the store must
+verify. Source: Amazon S3 API reference, "Signature Calculations for the Authorization Header".
 """
 
 import hashlib
@@ -19,7 +19,7 @@ _SIGNED_CHUNKS = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD"
 
 
 class Signer:
-    """Signs requests to one endpoint at one time, which stores accept for some minutes."""
+    """Signs requests to an endpoint with a fixed timestamp, which is valid for a few minutes."""
 
     def __init__(self, endpoint: Endpoint, now: datetime) -> None:
         self._endpoint = endpoint
@@ -40,7 +40,10 @@ class Signer:
         body_sha256: str = EMPTY_SHA256,
         body_size: int | None = None,
     ) -> bytes:
-        """Return the request's head, signed. `path` is unquoted, header names in lower case."""
+        """Return the signed request line and headers.
+
+        `path` must be unquoted, and header names must be in lower case.
+        """
         target, signed = self.signed(
             method, path, query=query, headers=headers, body_sha256=body_sha256
         )
@@ -49,7 +52,7 @@ class Signer:
     def put_in_chunks(
         self, path: str, data: bytes, headers: dict[str, str] | None = None
     ) -> tuple[bytes, bytes]:
-        """Return head and body of a PUT with a signature for each chunk, as minio-go sends it.
+        """Return the headers and body of a PUT that signs each chunk, as minio-go does.
 
         Source: Amazon S3 API reference, "Transferring Payload in Multiple Chunks".
         """
@@ -78,7 +81,7 @@ class Signer:
         headers: dict[str, str] | None = None,
         body_sha256: str = EMPTY_SHA256,
     ) -> tuple[str, dict[str, str]]:
-        """Return the request's target and its headers, signed."""
+        """Return the request target and the signed headers."""
         quoted_path = quote(path)
         quoted_query = canonical_query(query or {})
         signed = {
@@ -128,6 +131,6 @@ def _head(method: str, target: str, headers: dict[str, str], body_size: int | No
 
 
 def canonical_query(query: dict[str, str]) -> str:
-    """The query, quoted and sorted as it is signed and sent."""
+    """Return the canonical query string, with its parameters percent-encoded and sorted."""
     pairs = sorted((quote(name, safe="~"), quote(value, safe="~")) for name, value in query.items())
     return "&".join(f"{name}={value}" for name, value in pairs)

@@ -1,4 +1,4 @@
-"""One store under measurement: its endpoint, a bucket of the run's own, and known contents."""
+"""A store under test, with its endpoint, a temporary bucket and reproducible object contents."""
 
 import hashlib
 import random
@@ -29,7 +29,7 @@ PROBE_TIMEOUT_S = 10
 
 @dataclass(frozen=True, slots=True)
 class Body:
-    """Bytes that don't compress, and their hash."""
+    """An incompressible object body and its hash."""
 
     data: bytes
     sha256: str
@@ -37,24 +37,26 @@ class Body:
 
 @cache
 def bodies(size_bytes: int) -> tuple[Body, ...]:
-    """The few contents of that size; the object numbered n has the one numbered n mod count."""
+    """Return a small pool of bodies of the given size. Object n uses body n modulo the pool
+    size.
+    """
     count = max(1, min(BODY_COUNT, BODIES_BYTES_MAX // size_bytes))
     made = [random.Random(f"{size_bytes}/{n}").randbytes(size_bytes) for n in range(count)]
     return tuple(Body(data, hashlib.sha256(data).hexdigest()) for data in made)
 
 
 def body_of(index: int, size_bytes: int) -> Body:
-    """The content of the object with that number."""
+    """Return the body of the object numbered `index`."""
     known = bodies(size_bytes)
     return known[index % len(known)]
 
 
 @dataclass(slots=True)
 class Store:
-    """An endpoint with a bucket that lives as long as the benchmark.
+    """An endpoint and a bucket that exists for the duration of the benchmark.
 
-    `kept_bucket` names another one that is made where it is missing and stays: for the keys of
-    large listings, which take long to put.
+    `kept_bucket` names a second bucket that is created if needed and never deleted. That bucket
+    holds the keys for large listings, which take a long time to upload.
     """
 
     endpoint: Endpoint
@@ -64,29 +66,29 @@ class Store:
 
     @property
     def listed_bucket(self) -> str:
-        """The bucket with the keys of listings."""
+        """The bucket that holds the keys for listing workloads."""
         return self.kept_bucket or self.bucket
 
     @property
     def name(self) -> str:
-        """The name in the report."""
+        """The store's name in the report."""
         return self.endpoint.name
 
     def new_prefix(self, word: str) -> str:
-        """A prefix for keys that no run has used yet."""
+        """Return a key prefix that no earlier run has used."""
         self._run_count += 1
         return f"{word}/{self._run_count:04d}"
 
     def signer(self) -> Signer:
-        """A signer for requests of the next minutes."""
+        """Return a signer whose signatures are valid for the next few minutes."""
         return Signer(self.endpoint, datetime.now(UTC))
 
     def path(self, key: str, bucket: str | None = None) -> str:
-        """A key's path in the bucket."""
+        """Return the path-style request path of a key."""
         return f"/{bucket or self.bucket}/{key}"
 
     def s3(self) -> S3Client:
-        """A boto3 client, as a program would make it, without retries."""
+        """Create a standard boto3 client with retries disabled."""
         return boto3.client(
             "s3",
             endpoint_url=self.endpoint.url,
@@ -101,10 +103,10 @@ class Store:
         )
 
     def open(self) -> str:
-        """Make the bucket; return how the server names itself.
+        """Create the bucket and return the `Server` header of the response.
 
         Raises:
-            EndpointError: The store is not there or refuses the keys.
+            EndpointError: The store is unreachable or rejects the credentials.
         """
         try:
             made = self.s3().create_bucket(Bucket=self.bucket)
@@ -128,10 +130,10 @@ class Store:
             s3.head_bucket(Bucket=name)
 
     def close(self) -> None:
-        """Remove the bucket and all that the run has put into it.
+        """Delete the bucket and all its contents.
 
         Raises:
-            EndpointError: The store would not have it; the bucket is still there.
+            EndpointError: The bucket could not be deleted.
         """
         try:
             self._remove_bucket()
@@ -165,7 +167,7 @@ class Store:
         bucket: str | None = None,
         signs_bodies: bool = True,
     ) -> list[Request]:
-        """Signed PUTs of the objects with these numbers; their bodies may stay unsigned."""
+        """Return signed PUT requests for the numbered objects. Signing the bodies is optional."""
         signer = self.signer()
         made = []
         for index in indexes:
@@ -180,10 +182,10 @@ class Store:
         return made
 
     def seed(self, prefix: str, count: int, size: int) -> None:
-        """Put `count` objects numbered from 0, before the clock runs.
+        """Upload `count` objects, numbered from 0, before timing starts.
 
         Raises:
-            LoadError: A PUT failed, or it took too long.
+            LoadError: A PUT failed, or the upload took too long.
         """
         requests = self.put_requests(prefix, range(count), size)
         scripts = [once(requests[n::CONNECTION_COUNT]) for n in range(CONNECTION_COUNT)]
@@ -194,10 +196,10 @@ class Store:
             )
 
     def read_back(self, prefix: str, indexes: Sequence[int], size: int) -> None:
-        """Compare a sample of these objects with the bodies that were put.
+        """Download a sample of the objects and verify their contents.
 
         Raises:
-            LoadError: One of them has other bytes.
+            LoadError: An object differs from the uploaded body.
         """
         s3 = self.s3()
         step = max(1, len(indexes) // READ_BACK_COUNT)
@@ -208,22 +210,22 @@ class Store:
 
 
 def object_key(prefix: str, index: int) -> str:
-    """The key of the object with that number."""
+    """Return the key of the object numbered `index`."""
     return f"{prefix}/{index:06d}"
 
 
 def check_content(store_name: str, key: str, data: bytes, body: Body) -> None:
-    """Compare an object's bytes with the body that was put, by their hash.
+    """Verify that downloaded data has the same hash as the uploaded body.
 
     Raises:
-        LoadError: They differ.
+        LoadError: The hashes differ.
     """
     if hashlib.sha256(data).hexdigest() != body.sha256:
         raise LoadError(f"{store_name}: {key} has other bytes than were put ({len(data)} bytes)")
 
 
 def once(requests: Sequence[Request]) -> Script:
-    """A script that sends each request once."""
-    # Not `yield from`: that would hand the answers on to the sequence.
+    """Return a script that sends each request once."""
+    # `yield from` would forward the responses to an iterator that cannot receive them.
     for position in range(len(requests)):
         yield requests[position]

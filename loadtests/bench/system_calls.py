@@ -1,6 +1,6 @@
-"""System calls of processes, as `strace -f -ttt -yy` writes them down. Pure.
+"""Parses the output of `strace -f -ttt -yy`.
 
-::
+Example input::
 
     17 1766581365.123456 write(45<TCP:[127.0.0.1:9000->127.0.0.1:51234]>, ""..., 97) = 97
     18 1766581365.123461 read(25<UNIX-STREAM:[123->124]>,  <unfinished ...>
@@ -20,9 +20,10 @@ WAITING = (
     *("futex", "poll", "epoll_pwait", "epoll_wait", "sched_yield", "getpid", "getrusage"),
     *("nanosleep", "tgkill", "rt_sigreturn"),
 )
-"""Calls that wait, for each other or for something to do: their number depends on the other load of
-the machine, as does that of calls by which Python 3.11, the event loop and Go's scheduler
-look around.
+"""System calls that are not counted, because their number depends on the machine's load.
+
+These are blocking waits and the housekeeping calls of Python 3.11, the event loop and Go's
+scheduler.
 """
 
 _LINE = re.compile(r"(\d+) +(\d+\.\d+) (?:<\.\.\. (\w+) resumed>|(\w+)\()(.*)")
@@ -40,13 +41,13 @@ class Way(StrEnum):
 
 @dataclass(slots=True)
 class SystemCall:
-    """One call.
+    """A traced system call.
 
     Attributes:
-        thread: its number.
-        at_s: when it began, since 1970.
-        target: the file or connection that is its first argument; empty for others.
-        result: what it returned; 0 for an error, and where that isn't known.
+        thread: The thread ID.
+        at_s: The start time as a Unix timestamp.
+        target: The file or connection in the first argument. Empty if there is none.
+        result: The return value, or 0 if the call failed or the value is unknown.
     """
 
     thread: int
@@ -56,7 +57,7 @@ class SystemCall:
     result: int = 0
 
     def way(self, client_port: int) -> Way | None:
-        """The receiver of its message, if it sends one; clients come to `client_port`."""
+        """Return the receiver if this call sends a message. Clients connect to `client_port`."""
         if self.name not in SENDING:
             return None
         if self.target.startswith("UNIX"):
@@ -67,12 +68,12 @@ class SystemCall:
 
 
 def read_calls(lines: Iterable[str]) -> Iterator[SystemCall]:
-    """The calls, each when it has returned; one that hasn't by the end is left out."""
+    """Yield the calls in the order in which they returned. Unfinished calls are omitted."""
     unfinished: dict[int, SystemCall] = {}
     for line in lines:
         found = _LINE.match(line)
         if found is None:
-            continue  # a signal, or the end of a thread
+            continue  # The line reports a signal or a thread exit.
         thread, at_s, resumed, name, rest = found.groups()
         if resumed is None:
             target = _TARGET.match(rest)
@@ -83,7 +84,7 @@ def read_calls(lines: Iterable[str]) -> Iterator[SystemCall]:
         elif int(thread) in unfinished:
             call = unfinished.pop(int(thread))
         else:
-            continue  # it began before strace did
+            continue  # The call started before tracing did.
         result = _RESULT.search(rest)
         call.result = int(result[1]) if result else 0
         yield call

@@ -1,4 +1,4 @@
-"""Tables of a report's page, on the terminal."""
+"""Prints report tables on the terminal."""
 
 from rich import box
 from rich.console import Console
@@ -9,7 +9,7 @@ from rucket_platform.reports.page import is_numeric, shown
 
 
 def print_table(table: Table, console: Console) -> None:
-    """Show it; numbers are aligned to the right."""
+    """Print a table with its numeric columns aligned to the right."""
     rows = Rows(title=table.title, box=box.SIMPLE_HEAD)
     for number, column in enumerate(table.columns):
         rows.add_column(column, justify="right" if is_numeric(table, number) else "left")

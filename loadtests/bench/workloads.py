@@ -1,7 +1,7 @@
-"""The workloads of sixteen connections of the load generator. Source: Amazon S3 API reference.
+"""Workloads for the load generator, which uses 16 connections by default.
 
-A workload is staged (objects put, requests signed), then run against the clock, then verified.
-`prepare` is called once for each store.
+Each run is staged (objects are uploaded and requests are signed), timed and then verified.
+`prepare` is called once for each store. Source: Amazon S3 API reference.
 """
 
 import base64
@@ -39,29 +39,29 @@ MIXED_STEPS = ("GET",) * 70 + ("PUT",) * 25 + ("DELETE",) * 5
 
 @dataclass(frozen=True, slots=True)
 class Staged:
-    """A run that is ready: `run` takes the time, `verify` checks the objects that it left."""
+    """A prepared run. `run` takes the measurement, and `verify` checks the resulting objects."""
 
     run: Callable[[float], Measured]
     verify: Callable[[], None]
 
 
 class Workload(Protocol):
-    """One line of the report."""
+    """A benchmark workload, which appears as a row in the report."""
 
     @property
     def name(self) -> str:
-        """The name in the report."""
+        """The workload's name in the report."""
 
     def prepare(self, store: Store) -> None:
-        """Put the objects that all runs read; called once for each store."""
+        """Upload the objects that all runs read. Called once for each store."""
 
     def stage(self, store: Store) -> Staged:
-        """Get one run ready."""
+        """Prepare a single run."""
 
 
 @dataclass(frozen=True, slots=True)
 class PutObjects:
-    """PUT of new objects. Where their bodies aren't signed, the store needn't compute SHA-256."""
+    """Uploads new objects. With unsigned bodies, the store does not need to compute SHA-256."""
 
     size_bytes: int
     signs_bodies: bool = True
@@ -69,14 +69,14 @@ class PutObjects:
 
     @property
     def name(self) -> str:
-        """The name in the report."""
+        """The workload's name in the report."""
         return f"{self.connection_count} clients PUT {format_size(self.size_bytes)}"
 
     def prepare(self, store: Store) -> None:
-        """Nothing is needed."""
+        """Do nothing, because this workload needs no existing objects."""
 
     def stage(self, store: Store) -> Staged:
-        """Sign PUTs of keys that no run has used; a run that ends them starts over."""
+        """Sign PUTs for a pool of unused keys. The run cycles through the pool."""
         prefix = store.new_prefix("put")
         pool = _pool_count(self.size_bytes, PUT_POOL_BYTES, PUT_POOL_COUNT_MAX)
         requests = self._requests(store, prefix, range(pool))
@@ -100,12 +100,12 @@ class PutObjects:
 
 @dataclass(frozen=True, slots=True)
 class PutInChunks(PutObjects):
-    """PUT with a signature for each 64 KiB of the body, as warp sends it over plain HTTP."""
+    """Uploads objects with a signature for each 64 KiB chunk, as warp does over plain HTTP."""
 
     @property
     @override
     def name(self) -> str:
-        """The name in the report."""
+        """The workload's name in the report."""
         return f"{self.connection_count} clients chunked PUT {format_size(self.size_bytes)}"
 
     @override
@@ -120,7 +120,7 @@ class PutInChunks(PutObjects):
 
 @dataclass(frozen=True, slots=True)
 class GetObjects:
-    """GET of objects that were put before, or HEAD of them."""
+    """Sends GET or HEAD requests for existing objects."""
 
     size_bytes: int
     method: str = "GET"
@@ -128,19 +128,20 @@ class GetObjects:
 
     @property
     def name(self) -> str:
-        """The name in the report."""
+        """The workload's name in the report."""
         return f"{self.connection_count} clients {self.method} {format_size(self.size_bytes)}"
 
     def prepare(self, store: Store) -> None:
-        """Put the objects."""
+        """Upload the objects."""
         store.seed(self._prefix, self._pool, self.size_bytes)
         if self.size_bytes > VERIFIED_IN_RUN_BYTES_MAX:
             store.read_back(self._prefix, range(self._pool), self.size_bytes)
 
     def stage(self, store: Store) -> Staged:
-        """Sign reads of all objects; some answers are compared with the bodies that were put.
+        """Sign a read for each object. A sample of the responses is verified during the run.
 
-        Large ones were compared when they were put: hashing them is time of the server's.
+        Large objects are verified in `prepare` instead, because hashing them during the run would
+        take CPU time from the server.
         """
         requests = _read_requests(store, self.method, self._prefix, self._pool, self.size_bytes)
 
@@ -161,7 +162,8 @@ class GetObjects:
 
     @property
     def _pool(self) -> int:
-        # Odd, so that every connection comes by every object and every sample.
+        # An odd pool size makes every connection visit every object, including the verified
+        # objects.
         if self.size_bytes > VERIFIED_IN_RUN_BYTES_MAX:
             return max(1, GET_LARGE_POOL_BYTES // self.size_bytes - 1)
         return _pool_count(self.size_bytes, GET_POOL_BYTES, GET_POOL_COUNT_MAX) - 1
@@ -173,10 +175,11 @@ class GetObjects:
 
 @dataclass(frozen=True, slots=True)
 class DeleteObjects:
-    """DELETE of objects that were put just before, until none is left.
+    """Deletes freshly uploaded objects until none are left.
 
     Attributes:
-        batch_count: keys in each request; more than one go by DeleteObjects, as warp sends 100.
+        batch_count: The number of keys per request. Batches use DeleteObjects, as warp does
+            with 100 keys.
     """
 
     object_count: int
@@ -185,16 +188,16 @@ class DeleteObjects:
 
     @property
     def name(self) -> str:
-        """The name in the report."""
+        """The workload's name in the report."""
         if self.batch_count > 1:
             return f"16 clients batch DELETE of {self.batch_count} keys"
         return f"16 clients DELETE {format_size(self.size_bytes)}"
 
     def prepare(self, store: Store) -> None:
-        """Nothing is needed."""
+        """Do nothing, because each run uploads its own objects."""
 
     def stage(self, store: Store) -> Staged:
-        """Put the objects and sign their deletions."""
+        """Upload the objects and sign the delete requests."""
         prefix = store.new_prefix("delete")
         store.seed(prefix, self.object_count, self.size_bytes)
         signer = store.signer()
@@ -223,25 +226,25 @@ class DeleteObjects:
 
 @dataclass(frozen=True, slots=True)
 class UploadInParts:
-    """Multipart uploads of 64 MiB: create, eight parts one after the other, complete."""
+    """Runs 64 MiB multipart uploads, each with eight sequential parts."""
 
     @property
     def name(self) -> str:
-        """The name in the report."""
+        """The workload's name in the report."""
         size = format_size(PART_BYTES * PART_COUNT)
         return f"{CONNECTION_COUNT} clients multipart {size}"
 
     def prepare(self, store: Store) -> None:
-        """Nothing is needed."""
+        """Do nothing, because this workload needs no existing objects."""
 
     def stage(self, store: Store) -> Staged:
-        """Make the parts' contents; requests are signed as the uploads get their ids."""
+        """Generate the part bodies. Requests are signed during the run, as they need upload IDs."""
         body_of(0, PART_BYTES)
         written: list[str] = []
 
         def script(first: int) -> Script:
             for number in count():
-                # Always the same keys: a run writes a GiB and more, which has to fit on the disk.
+                # Reuse keys to limit disk usage, because a run writes a GiB or more.
                 key = f"multipart/{first}-{number % UPLOADS_KEPT_COUNT}"
                 yield from _upload(store, key)
                 written.append(key)
@@ -260,21 +263,21 @@ class UploadInParts:
 
 @dataclass(frozen=True, slots=True)
 class Mixed:
-    """70 % GET, 25 % PUT and 5 % DELETE of objects that the same connection has put."""
+    """A mix of 70% GET, 25% PUT and 5% DELETE. Each connection deletes only its own uploads."""
 
     size_bytes: int = MIXED_SIZE_BYTES
 
     @property
     def name(self) -> str:
-        """The name in the report."""
+        """The workload's name in the report."""
         return f"16 clients mixed 70/25/5 {format_size(self.size_bytes)}"
 
     def prepare(self, store: Store) -> None:
-        """Put the objects that are read."""
+        """Upload the objects for the GET requests."""
         store.seed("mixed", self._pool, self.size_bytes)
 
     def stage(self, store: Store) -> Staged:
-        """Sign all three kinds; each connection has its own order of them, always the same."""
+        """Sign all requests. Each connection sends them in a different, reproducible order."""
         prefix = store.new_prefix("mixed-put")
         pool = _pool_count(self.size_bytes, PUT_POOL_BYTES, PUT_POOL_COUNT_MAX)
         gets = _read_requests(store, "GET", "mixed", self._pool, self.size_bytes)
@@ -382,4 +385,4 @@ def _each(
 
 
 def _nothing() -> None:
-    """Answers were checked as they came."""
+    """Skip verification, because the responses were checked during the run."""

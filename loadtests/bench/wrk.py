@@ -1,5 +1,6 @@
-"""wrk, the cheapest client there is, with requests made before: for limits, where the client's own
-time would show. Source: wrk 4.1.0, SCRIPTING.
+"""Runs wrk with precomputed requests, for measurements in which client overhead would matter.
+
+Source: wrk 4.1.0, SCRIPTING.
 """
 
 import re
@@ -31,18 +32,18 @@ UNITS_MS = {"us": 0.001, "ms": 1.0, "s": 1000.0, "m": 60_000.0}
 
 @dataclass(frozen=True, slots=True)
 class Rate:
-    """The result of wrk."""
+    """The throughput and p99 latency that wrk reported."""
 
     per_second: float
     p99_ms: float
 
 
 def run_wrk(host: str, port: int, targets: Sequence[str], seconds: float, script: Path) -> Rate:
-    """GET the targets, one after the other, on 16 connections of one thread.
+    """Send GET requests for the targets round-robin, using 16 connections on a single thread.
 
     Raises:
-        EndpointError: wrk isn't installed.
-        LoadError: An answer was no success, or none came.
+        EndpointError: wrk is not installed.
+        LoadError: A request failed or received no response.
     """
     if shutil.which("wrk") is None:
         raise EndpointError("wrk is needed for --limits (on Debian: apt-get install wrk)")
@@ -60,10 +61,10 @@ def run_wrk(host: str, port: int, targets: Sequence[str], seconds: float, script
 
 
 def read_output(text: str) -> Rate:
-    """Read the output of wrk.
+    """Parse the output of wrk.
 
     Raises:
-        LoadError: Requests have failed.
+        LoadError: wrk reported failed requests or no rate.
     """
     for sign in ("Non-2xx", "Socket errors"):
         if sign in text:

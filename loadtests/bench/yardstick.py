@@ -1,8 +1,7 @@
-"""The speed of this machine at this moment, in CPU time of a fixed piece of work.
+"""Measures the machine's current speed as the CPU time of a fixed calibration workload.
 
-CPU time per request is the cost of a server whatever else runs beside it, but another machine, or
-this one with its caches shared, takes more or less of it. Measured by the yardstick, costs can be
-compared across machines: its work is that of a server in Python, in small.
+A server's CPU time per request varies between machines and with cache contention. Dividing by this
+yardstick makes costs comparable. The workload resembles the work of a Python server.
 """
 
 import hashlib
@@ -22,7 +21,7 @@ RECORD = {f"name-{n}": [n, f"value-{n}" * 3, {"inner": n / 7}] for n in range(60
 
 
 def measure_yardstick_s() -> float:
-    """CPU seconds of the work; the median of some."""
+    """Return the median CPU time of several runs of the workload, in seconds."""
     return median(_once_s() for _ in range(ROUND_COUNT))
 
 
@@ -39,9 +38,9 @@ def _once_s() -> float:
 
 @contextmanager
 def yardstick_meanwhile() -> Iterator[list[float]]:
-    """Measure it in another process until the context ends, which adds the median to the list.
+    """Measure the yardstick in a background process, which uses about a tenth of a core.
 
-    That takes a tenth of a core.
+    The median is appended to the yielded list when the context exits.
     """
     found: list[float] = []
     command = [sys.executable, "-m", "loadtests.bench.yardstick"]

@@ -1,4 +1,4 @@
-"""A region of Rucket on AWS: makes network, machines and load balancer, and deploys to them."""
+"""Deploys a Rucket region on AWS, including its network, EC2 instances and load balancer."""
 
 from __future__ import annotations
 
@@ -32,11 +32,11 @@ def _config(name: str) -> object:
 
 
 def _options(network: Network, *, keeps_data: bool) -> pulumi.ResourceOptions:
-    """For all that is deployed to the machines."""
+    """Return the resource options for everything that is deployed to the instances."""
 
     def transform(args: pulumi.ResourceTransformationArgs) -> pulumi.ResourceTransformationResult:
-        # Hosts have to be reached until the last node is gone. And where data is kept, `down` ends
-        # the servers alone: what their secrets are made for, machines and disks, stays.
+        # The hosts must stay reachable until the last node is removed. If the stack keeps its data,
+        # `down` stops only the servers, and keeps the host secrets with their instances and disks.
         is_kept = keeps_data and args.type_ == HostSecretsKind.token
         more = pulumi.ResourceOptions(
             depends_on=[*network.routes, *network.rules], protect=True if is_kept else None
@@ -59,10 +59,10 @@ def _host(url: str) -> str:
 
 
 def deploy(topology: Topology, settings: AwsSettings) -> None:
-    """Declare all of it.
+    """Declare all resources of the region.
 
     Raises:
-        TopologyError: The topology can't be had here.
+        TopologyError: This program cannot deploy the topology.
     """
     if len(topology.regions) != 1 or not topology.hosts:
         raise TopologyError("regions", "this program makes one region, with substrate: hosts")
@@ -135,7 +135,7 @@ def deploy(topology: Topology, settings: AwsSettings) -> None:
 
 
 def main() -> None:
-    """Read the stack file, and deploy what it says."""
+    """Read the stack file and deploy its topology."""
     try:
         deploy(read_topology(_config("topology")), read_settings(_config("aws")))
     except TopologyError as error:

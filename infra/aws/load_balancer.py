@@ -1,4 +1,4 @@
-"""One address for clients, which leads to the nodes that are ready."""
+"""A Network Load Balancer that routes clients to the nodes that are ready."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ _TLS_POLICY = "ELBSecurityPolicy-TLS13-1-2-2021-06"
 
 
 def speaks_tls(topology: Topology, settings: AwsSettings) -> bool:
-    """Whether clients do: with the nodes, or with the load balancer."""
+    """Return whether clients use TLS, which terminates at the nodes or at the load balancer."""
     return topology.tls is not None or settings.certificate is not None
 
 
 def listener_port(topology: Topology, settings: AwsSettings) -> int:
-    """Where clients reach it."""
+    """Return the port on which the load balancer accepts clients."""
     return 443 if speaks_tls(topology, settings) else 80
 
 
@@ -35,11 +35,11 @@ def create_load_balancer(
     network: Network,
     settings: AwsSettings,
 ) -> pulumi.Output[str]:
-    """Make it, and return its name in DNS.
+    """Create the load balancer and return its DNS name.
 
-    It passes on connections, not requests: nodes see what clients sent and signed. TLS ends at the
-    nodes, or here where there is a certificate for it, and begins anew from here to nodes that
-    speak it.
+    The load balancer forwards TCP connections, so nodes receive requests exactly as clients signed
+    them. By default, TLS terminates at the nodes. If a certificate is configured, TLS terminates at
+    the load balancer, which re-encrypts the traffic to nodes that serve TLS.
     """
     (region,), has_tls = topology.regions, topology.tls is not None
     ends_tls = settings.certificate is not None

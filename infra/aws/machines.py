@@ -1,4 +1,4 @@
-"""A machine for each host of the topology, with a disk and addresses that outlive it."""
+"""Creates an EC2 instance for each host, with a disk and IP addresses that outlive the instance."""
 
 from __future__ import annotations
 
@@ -22,15 +22,15 @@ if TYPE_CHECKING:
 _DEBIAN = "136693071363"
 _MOUNT_POINT = re.compile(r"(/[A-Za-z0-9_.-]+)+")
 _USER_ID = "900"
-# Debian's image reads this from the cloud's metadata service when it boots, and Rucket nothing.
+# Only cloud-init needs the instance metadata service, so Rucket is denied access to it.
 _NO_METADATA = "[Service]\nIPAddressDeny=169.254.169.254 fd00:ec2::254\n"
 
 
 def zone_of(host: Host) -> str:
-    """The zone of AWS that a host is to be in.
+    """Return the availability zone of a host.
 
     Raises:
-        TopologyError: Its location names none.
+        TopologyError: The host's location does not name an availability zone.
     """
     places = dict(part.split("=") for part in (host.location or "").split(",") if part)
     zone = places.get("zone", "")
@@ -50,10 +50,10 @@ def create_machine(
     *,
     keep_disk: bool,
 ) -> tuple[aws.ec2.Instance, HostAddress]:
-    """Make it; its address is known once its disk is attached.
+    """Create a host's instance. The returned address resolves once the disk is attached.
 
     Raises:
-        TopologyError: `mount_point` is no place for a disk.
+        TopologyError: `mount_point` is not a valid mount point.
     """
     if not _MOUNT_POINT.fullmatch(mount_point):
         raise TopologyError(
@@ -72,7 +72,7 @@ def create_machine(
         tags={"Name": host.name},
         opts=pulumi.ResourceOptions(protect=keep_disk),
     )
-    # These two are the host's for good, so that a machine in its place is the same host.
+    # The interface and the Elastic IP are permanent, so a replacement instance keeps its addresses.
     interface = aws.ec2.NetworkInterface(
         host.name, subnet_id=network.subnets[zone].id, security_groups=[network.nodes.id]
     )
@@ -102,7 +102,7 @@ def create_machine(
         ),
         tags={"Name": host.name},
         opts=pulumi.ResourceOptions(
-            # A newer image or changed user data is no reason to stop a node.
+            # A newer image or changed user data must not stop a running node.
             ignore_changes=["ami", "userData"],
             delete_before_replace=True,
             # EC2 refuses to associate an address while the interface's instance is pending.
@@ -123,7 +123,7 @@ def create_machine(
 
 
 def _image(instance_type: str) -> str:
-    """The newest Debian 12 for such machines, which has all that a host needs."""
+    """Return the latest Debian 12 AMI for the instance type. It has everything a host needs."""
     architectures = aws.ec2.get_instance_type(instance_type=instance_type).supported_architectures
     architecture = "arm64" if "arm64" in architectures else "x86_64"
     image = aws.ec2.get_ami(
@@ -140,9 +140,10 @@ def _image(instance_type: str) -> str:
 def user_data(
     *, volume_id: str, private: str, public: str, mount_point: str, ssh_public_key: str
 ) -> str:
-    """What the machine does when it boots, by cloud-init; nobody can log in before it is done.
+    """Return the cloud-init configuration, which mounts the disk before SSH logins are possible.
 
-    It fetches nothing. The disk is formatted if it is empty, and grows with its volume.
+    Nothing is downloaded at boot. An empty disk is formatted, and the file system grows with its
+    volume.
     """
     device = f"/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_{volume_id.replace('-', '')}"
     options = "noatime,nofail,x-systemd.makefs,x-systemd.growfs,x-systemd.device-timeout=10min"
@@ -154,7 +155,7 @@ def user_data(
     )
     user = {
         "name": "rucket",
-        # The same on each machine that the disk will ever be attached to.
+        # A fixed UID keeps file ownership valid when the disk moves to another instance.
         "uid": _USER_ID,
         "system": True,
         "homedir": "/var/lib/rucket",

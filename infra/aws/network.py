@@ -1,4 +1,4 @@
-"""The network of a region: a subnet for each zone, and who reaches which port."""
+"""Creates a region's VPC, with a subnet per availability zone, and its security groups."""
 
 from __future__ import annotations
 
@@ -23,15 +23,15 @@ _SSH_PORT = 22
 
 @dataclass(frozen=True, slots=True)
 class Network:
-    """Where machines and the load balancer are.
+    """The network resources of the instances and the load balancer.
 
     Attributes:
-        vpc: All of it.
-        subnets: By zone.
-        nodes: The security group of the machines.
-        load_balancer: That of the load balancer.
-        routes: From the internet and back.
-        rules: Who reaches which port.
+        vpc: The VPC that contains all other resources.
+        subnets: The subnets by availability zone.
+        nodes: The security group of the instances.
+        load_balancer: The security group of the load balancer.
+        routes: The route table associations that connect the subnets to the internet.
+        rules: The ingress and egress rules of both security groups.
     """
 
     vpc: aws.ec2.Vpc
@@ -45,7 +45,7 @@ class Network:
 def create_network(
     topology: Topology, zones: Iterable[str], settings: AwsSettings, listener_port: int
 ) -> Network:
-    """Make it, with the ports open that docs/operations/deploy-hosts.md lists, and no others."""
+    """Create the network, opening only the ports listed in docs/operations/deploy-hosts.md."""
     vpc = aws.ec2.Vpc("rucket", cidr_block="10.20.0.0/16", tags={"Name": "rucket"})
     gateway = aws.ec2.InternetGateway("rucket", vpc_id=vpc.id)
     routes = aws.ec2.RouteTable(
@@ -53,7 +53,8 @@ def create_network(
     )
     subnets, associations = {}, []
     for zone in sorted(set(zones)):
-        # By its letter, so that the subnet of a zone stays when others come and go.
+        # Derive the block from the zone's letter, so that it is stable when zones are added or
+        # removed.
         block = f"10.20.{ord(zone[-1]) - ord('a')}.0/24"
         subnets[zone] = aws.ec2.Subnet(
             f"rucket-{zone}", vpc_id=vpc.id, availability_zone=zone, cidr_block=block
@@ -93,7 +94,7 @@ def _rules(
     for port in {node.metrics_port for node in region.nodes}:
         for monitor in settings.monitoring:
             yield _let_in(nodes, "metrics", port, str(monitor))
-        if topology.monitoring is not None:  # one of the hosts watches the others
+        if topology.monitoring is not None:  # Prometheus runs on one of the hosts.
             yield _let_in(nodes, "metrics", port, nodes)
             yield _let_out(nodes, "metrics", port, nodes)
     if region.has_members:

@@ -1,4 +1,4 @@
-"""The role for on-call duty. Nodes have none, as Rucket asks AWS for nothing."""
+"""The IAM role for on-call staff. Nodes need no role, because Rucket calls no AWS APIs."""
 
 from __future__ import annotations
 
@@ -17,8 +17,10 @@ _POLICY_VERSION = "2012-10-17"
 def create_on_call_role(
     principals: Sequence[str], instances: Iterable[aws.ec2.Instance], key: aws.kms.Key
 ) -> pulumi.Output[str]:
-    """Make it, and return its ARN. It brings back a machine that hangs, and can't delete one, copy
-    a disk, or read the user data, which has the host's private key.
+    """Create the on-call role and return its ARN.
+
+    The role can restart a hung instance. It cannot delete an instance, copy a disk or read the user
+    data, which contains the host's private key.
     """
     trust = {"Effect": "Allow", "Principal": {"AWS": principals}, "Action": "sts:AssumeRole"}
     role = aws.iam.Role(
@@ -46,10 +48,10 @@ def create_on_call_role(
                 "elasticloadbalancing:DescribeTargetGroups",
                 "elasticloadbalancing:DescribeTargetHealth",
             ],
-            "Resource": "*",  # AWS has no narrower scope for these
+            "Resource": "*",  # These actions do not support resource-level permissions.
         },
         {
-            # Without this grant a machine with encrypted disks stops again as it starts.
+            # Without this grant, an instance with encrypted disks stops immediately after starting.
             "Effect": "Allow",
             "Action": ["kms:CreateGrant"],
             "Resource": key.arn,

@@ -1,4 +1,4 @@
-"""The `rucket:aws` object of the stack file: machines, disks, and who may reach them."""
+"""The `rucket:aws` object of the stack file: instances, disks and network access."""
 
 from __future__ import annotations
 
@@ -15,25 +15,25 @@ _PRINCIPAL = re.compile(r"arn:aws[a-z-]*:iam::\d{12}:(root|(user|role)/[\w+=,.@/
 
 
 class Destination(BaseModel, extra="forbid", frozen=True):
-    """Something outside that nodes talk to, such as Vault."""
+    """An external service that the nodes connect to, such as Vault."""
 
     network: IPv4Network
     port: int = Field(ge=1, le=65535)
 
 
 class AwsSettings(BaseModel, extra="forbid", frozen=True):
-    """What the topology doesn't say.
+    """The AWS-specific settings that complement the topology.
 
     Attributes:
-        ssh_public_key: Of the person or CI that deploys.
-        operators: From where they do.
-        clients: From where the load balancer is reached.
-        monitoring: From where metrics are read, by private addresses.
-        outgoing: What nodes may reach besides each other.
-        instance_type: Of all machines but those in `instance_types`.
-        instance_types: By the names of their hosts.
+        ssh_public_key: The public key of the person or CI system that deploys.
+        operators: The networks from which deployments are run.
+        clients: The networks that may connect to the load balancer.
+        monitoring: The private networks that may scrape metrics.
+        outgoing: The external destinations that nodes may connect to.
+        instance_type: The default EC2 instance type.
+        instance_types: Instance type overrides by host name.
         disk_gib: The size of each node's disk.
-        certificate: The ARN of one in AWS Certificate Manager, for TLS.
+        certificate: The ARN of a TLS certificate in AWS Certificate Manager.
         on_call: The ARNs of users and roles that may assume the role for restarting machines.
         cross_zone: Whether each zone of the load balancer also routes to nodes in other zones.
     """
@@ -70,10 +70,10 @@ class AwsSettings(BaseModel, extra="forbid", frozen=True):
 
 
 def read_settings(config: object) -> AwsSettings:
-    """Read the object.
+    """Parse and validate the `rucket:aws` object.
 
     Raises:
-        TopologyError: Naming the first key that is wrong.
+        TopologyError: A setting is invalid. The error names the first invalid key.
     """
     try:
         return AwsSettings.model_validate(config)

@@ -1,4 +1,4 @@
-"""The admin API of a region: JSON over the S3 port, signed with root credentials."""
+"""A client for a region's admin API, which is JSON over the S3 port with root credentials."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _SURVEY_TIMEOUT_S = 1800.0
 
 @dataclass(frozen=True, slots=True)
 class ServerInfo:
-    """Who answers."""
+    """The identity and version of the responding server."""
 
     version: str
     region: str
@@ -40,11 +40,11 @@ class ServerInfo:
 
 @dataclass(frozen=True, slots=True)
 class MemberRecord:
-    """A node of a cluster, as another one sees it.
+    """The state of a cluster node, as reported by the responding node.
 
     Attributes:
         role: `leader`, `follower` or `unreachable`.
-        behind_entries: How many entries of the log it has yet to take.
+        behind_entries: The number of Raft log entries by which the node lags.
     """
 
     name: str
@@ -87,7 +87,7 @@ class DeviceRecord:
 
 @dataclass(frozen=True, slots=True)
 class BlobHolder:
-    """A node that holds a fragment or replica of a blob, or should hold one.
+    """A node that holds, or should hold, a fragment or replica of a blob.
 
     Attributes:
         state: `present`, `missing`, `unreachable` or `surplus`.
@@ -114,15 +114,15 @@ class BlobLocation:
 
 @dataclass(frozen=True, slots=True)
 class OtherRegion:
-    """Another region, as one that sends it what is new sees it.
+    """The replication state of a peer region, as reported by the region that replicates to it.
 
     Attributes:
-        name: Its S3 region.
+        name: The peer's S3 region name.
         state: `following`, `filling`, `unreachable`, `refused` or `waiting`.
-        reason: Why, where there is something to say.
-        lag_s: How old the oldest change is that it has yet to get.
-        waiting_records: How many changes it has yet to get.
-        waiting_bytes: How many bytes of objects it has yet to get.
+        reason: An explanation of the state, if there is any.
+        lag_s: The age of the oldest change that the peer has not received.
+        waiting_records: The number of changes that the peer has not received.
+        waiting_bytes: The amount of object data that the peer has not received.
     """
 
     name: str
@@ -134,19 +134,21 @@ class OtherRegion:
 
     @property
     def has_all(self) -> bool:
-        """Whether it has everything that the region that answers has."""
+        """Whether the peer has received every change from the responding region."""
         is_following = self.state == "following"
         return is_following and not (self.lag_s or self.waiting_records or self.waiting_bytes)
 
 
 @dataclass(frozen=True, slots=True)
 class GeoStatus:
-    """What a region says of replication.
+    """A region's replication status.
 
     Attributes:
-        region: The S3 region that answers.
-        is_joined: Whether it replicates; one that had data before goes on by itself until told.
-        conflict_count: How many versions lost against one of another region, and are kept.
+        region: The S3 region name of the responding region.
+        is_joined: Whether the region replicates. A region with existing data stays independent
+            until it is joined explicitly.
+        conflict_count: The number of retained versions that lost a conflict with another
+            region.
         others: The other regions of the deployment.
     """
 
@@ -158,7 +160,7 @@ class GeoStatus:
 
 @dataclass(frozen=True, slots=True)
 class UserRecord:
-    """A user as the server knows it."""
+    """A user as reported by the server."""
 
     name: str
     canonical_id: str
@@ -170,21 +172,21 @@ class UserRecord:
 
 @dataclass(frozen=True, slots=True)
 class AccessKeyPair:
-    """An access key id with its secret."""
+    """An access key ID and its secret."""
 
     access_key_id: str
     secret_access_key: str = field(repr=False)
 
 
 class AdminClient:
-    """Talks to one region's admin API.
+    """A client for a region's admin API.
 
-    Every method raises `AdminApiError` where the server refuses and `ServerUnreachable` where
-    nothing answers.
+    Every method raises `AdminApiError` if the server refuses the request, and `ServerUnreachable`
+    if the server does not respond.
 
     Args:
-        connection: The region, and as whom to talk to it.
-        transport: What carries requests there, where this machine can't reach it by itself.
+        connection: The region's endpoint and credentials.
+        transport: A custom transport, for a region that this machine cannot reach directly.
     """
 
     def __init__(
@@ -194,7 +196,7 @@ class AdminClient:
         self._transport = transport
 
     def info(self) -> ServerInfo:
-        """Ask who answers."""
+        """Return the identity and version of the server."""
         body = self._request("GET", "/info")
         return ServerInfo(
             version=str(body["version"]),
@@ -204,7 +206,7 @@ class AdminClient:
         )
 
     def members(self) -> tuple[MemberRecord, ...]:
-        """Ask for the nodes of the cluster; refused where a node is on its own."""
+        """Return the nodes of the cluster. A standalone server refuses this request."""
         body = self._request("GET", "/_cluster/status", base="")
         try:
             return tuple(
@@ -245,26 +247,26 @@ class AdminClient:
             raise refusals[0] from None
 
     def add_node(self, name: str, address: str) -> None:
-        """Have a node belong to the region, again or for the first time."""
+        """Add a new or previously removed node to the cluster."""
         self._request("POST", "/_cluster/nodes", {"name": name, "address": address}, base="")
 
     def node_address(self, name: str) -> str:
-        """Ask where the others reach a node; empty for one that the region hasn't."""
+        """Return a node's peer address, or an empty string if the node is not in the cluster."""
         body = self._request("GET", "/_cluster/nodes", base="")
         return next((str(node["address"]) for node in body["nodes"] if node["name"] == name), "")
 
     def node_names(self) -> frozenset[str]:
-        """Ask which nodes the region has, those that are leaving included."""
+        """Return the names of all nodes in the cluster, including nodes that are leaving."""
         body = self._request("GET", "/_cluster/nodes", base="")
         return frozenset(str(node["name"]) for node in body["nodes"])
 
     def node_health(self) -> dict[str, str]:
-        """Ask how well each node is, as the one that answers sees it: healthy, warning, failed."""
+        """Return each node's health (`healthy`, `warning` or `failed`) as the server sees it."""
         body = self._request("GET", "/_cluster/nodes", base="")
         return {str(node["name"]): str(node["health"]) for node in body["nodes"]}
 
     def has_all(self, name: str) -> bool:
-        """Tell whether a node has everything that it should have, so that another may be lost."""
+        """Return whether a node is a voter that is up to date and lacks no blobs."""
         body = self._request("GET", "/_cluster/nodes", base="")
         for node in body["nodes"]:
             if node["name"] == name and node["work"] is not None and not node.get("is_counting"):
@@ -338,11 +340,11 @@ class AdminClient:
         )
 
     def is_upgrade_finished(self) -> bool:
-        """Tell whether the region's release writes its own formats; earlier ones don't say."""
+        """Return whether the upgrade is finalized. Assumes so if the server does not report it."""
         return bool(self._upgrade().get("is_finished", True))
 
     def newest_version(self) -> int:
-        """Ask for the newest cluster version that a node's release knows; 0 if it doesn't say."""
+        """Return the newest cluster version that the node supports, or 0 if it is not reported."""
         return int(self._upgrade().get("newest_version", 0))
 
     def _upgrade(self) -> dict[str, Any]:
@@ -354,26 +356,26 @@ class AdminClient:
             raise
 
     def finish_upgrade(self) -> None:
-        """Have the region's release write its own formats; refused while a node runs another."""
+        """Finalize the upgrade to enable new formats. Refused while nodes run mixed releases."""
         self._request("POST", "/_cluster/upgrade", base="")
 
     def geo_status(self) -> GeoStatus:
-        """Ask how far other regions are; refused where regions don't replicate."""
+        """Return the replication status. Refused if replication is not configured."""
         return geo_status_of(self._request("GET", "/_geo/status", base=""))
 
     def is_about_to_join(self) -> bool:
-        """Tell whether the region is new, and will hold what others have in a moment."""
+        """Return whether the region is empty and is about to join replication automatically."""
         if self.geo_status().is_joined:
             return False
         try:
             own = self._request("POST", "/_geo/join", {"dry_run": True}, base="")
         except AdminApiError:
-            # It has joined since.
+            # The region has joined since the previous request.
             return False
         return not own["buckets"] and not own["users"]
 
     def find_user(self, name: str) -> UserRecord | None:
-        """Look a user up; None if there is none of that name."""
+        """Return the user with this name, or None if there is no such user."""
         try:
             return _user(self._request("GET", f"/users/{quote(name, safe='')}"))
         except AdminApiError as error:
@@ -388,12 +390,12 @@ class AdminClient:
         return _user(self._request("POST", "/users", body))
 
     def update_user(self, name: str, *, display_name: str | None, email: str | None) -> UserRecord:
-        """Change a user's details; None leaves one as it is."""
+        """Update a user's details. Fields that are None stay unchanged."""
         body = _given(display_name=display_name, email=email)
         return _user(self._request("PATCH", f"/users/{quote(name, safe='')}", body))
 
     def delete_user(self, name: str) -> None:
-        """Delete a user and its access keys; one that is gone already is fine."""
+        """Delete a user and its access keys, if the user exists."""
         try:
             self._request("DELETE", f"/users/{quote(name, safe='')}")
         except AdminApiError as error:
@@ -401,7 +403,7 @@ class AdminClient:
                 raise
 
     def create_access_key(self, user: str, key: AccessKeyPair) -> None:
-        """Give a user an access key of the caller's choice."""
+        """Add the given access key to a user."""
         body = {
             "access_key_id": key.access_key_id,
             "secret_access_key": key.secret_access_key,
@@ -409,7 +411,7 @@ class AdminClient:
         self._request("POST", f"/users/{quote(user, safe='')}/access-keys", body)
 
     def delete_access_key(self, user: str, access_key_id: str) -> None:
-        """Delete an access key; one that is gone already is fine."""
+        """Delete an access key if it exists."""
         path = f"/users/{quote(user, safe='')}/access-keys/{quote(access_key_id, safe='')}"
         try:
             self._request("DELETE", path)
@@ -453,10 +455,10 @@ class AdminClient:
 
 
 def geo_status_of(body: Mapping[str, Any]) -> GeoStatus:
-    """Read what a region says of replication.
+    """Parse a replication status response.
 
     Raises:
-        AdminApiError: It says something else.
+        AdminApiError: The response has an unexpected format.
     """
     try:
         return GeoStatus(

@@ -1,7 +1,7 @@
-"""The authority that vouches for a region's certificate, as the libraries of clients want it.
+"""Converts a region's CA certificate to the forms that client libraries need.
 
-It is a text in PEM, so that it can stand in a state and be sent to other machines. None means the
-public authorities.
+The certificate is passed around as PEM text, so that it can be stored in Pulumi state and sent to
+other machines. None selects the public CAs.
 """
 
 from __future__ import annotations
@@ -15,20 +15,20 @@ import httpx
 
 @cache
 def trust(authority: str | None) -> ssl.SSLContext:
-    """For httpx. Kept: reading all public certificates takes longer than a request."""
+    """Return an SSL context for httpx. Cached, because loading the public CAs is slow."""
     if authority is None:
         return httpx.create_ssl_context(trust_env=False)
     return ssl.create_default_context(cadata=authority)
 
 
 def authority_file(authority: str | None) -> str | None:
-    """For libraries that want a file, such as boto3; None for what they trust by themselves."""
+    """Return a CA file for libraries such as boto3, or None to use their default CAs."""
     return None if authority is None else _written(authority).name
 
 
 @cache
 def _written(authority: str) -> tempfile._TemporaryFileWrapper[str]:
-    # The cache keeps it open, and so there, until this process ends.
+    # The cache keeps the temporary file open, so it exists until the process exits.
     file = tempfile.NamedTemporaryFile("w", prefix="rucket-authority-", suffix=".pem")  # noqa: SIM115
     file.write(authority)
     file.flush()

@@ -1,6 +1,6 @@
-"""How a bucket is configured: each setting read, written and taken away under one name.
+"""Reads, writes and removes bucket settings by name.
 
-A value is a word, or the document of S3's API as boto3 has it, with dates as texts.
+A value is either a string or an S3 API document in boto3's format, with dates as strings.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from botocore.exceptions import ClientError
 from rucket_platform.topology import BUCKET_SETTINGS
 
 Client: TypeAlias = Any
-"""A boto3 client of S3."""
+"""A boto3 S3 client."""
 
 _GROUPS = "http://acs.amazonaws.com/groups/global/"
 _EVERYBODY, _SIGNED_IN = f"{_GROUPS}AllUsers", f"{_GROUPS}AuthenticatedUsers"
@@ -29,19 +29,19 @@ _CANNED_ACLS: dict[str, _Grants] = {
     "public-read-write": {(_EVERYBODY, "READ"), (_EVERYBODY, "WRITE")},
     "authenticated-read": {(_SIGNED_IN, "READ")},
 }
-# A lock can't be taken off a bucket, nor versioning from one with a lock; without ACLs there is
-# none to take away.
+# Errors that are ignored when a setting is removed. Object lock cannot be disabled, nor can
+# versioning on a locked bucket, and a bucket with ACLs disabled has no ACL to reset.
 _STAYS = frozenset({"InvalidBucketState", "AccessControlListNotSupported"})
 
 
 @dataclass(frozen=True, slots=True)
 class _Setting:
-    """One of them.
+    """The operations on a single bucket setting.
 
     Attributes:
-        read: What a bucket has.
-        write: Puts another one in its place.
-        remove: Brings back what a new bucket has, as far as S3 knows a way back.
+        read: Returns the current value.
+        write: Replaces the value.
+        remove: Restores the default of a new bucket, as far as S3 allows.
     """
 
     read: Callable[[Client, str], Any]
@@ -50,9 +50,10 @@ class _Setting:
 
 
 def read_setting(client: Client, bucket: str, name: str, declared: object) -> object:
-    """What a bucket has: `declared` itself where that says the same, None for nothing.
+    """Return a setting's current value, or `declared` if the two are equivalent.
 
-    A setting that the bucket's policy keeps from us is told by the refusal, so that it differs.
+    Returns None if the setting is absent. If the bucket policy denies the read, returns a
+    description of the error, which shows up as drift.
     """
     try:
         found = _SETTINGS[name].read(client, bucket)
@@ -68,13 +69,13 @@ def read_setting(client: Client, bucket: str, name: str, declared: object) -> ob
         same = _grants_of(found) == _declared_grants(declared, found["Owner"]["ID"])
         return declared if same else _acl_document(_grants_of(found))
     found = _plain(found)
-    # Their keys are people's own, and an empty value is one.
+    # Policies and tags have user-defined keys and meaningful empty values, so compare exactly.
     same = declared == found if name in ("policy", "tags") else _says_the_same(declared, found)
     return declared if same else found
 
 
 def write_setting(client: Client, bucket: str, name: str, value: object) -> None:
-    """Configure a bucket; an empty value, or None, takes the setting away."""
+    """Write a bucket setting. None or an empty value removes the setting."""
     if not _is_nothing(value):
         _SETTINGS[name].write(client, bucket, value)
         return
@@ -86,14 +87,14 @@ def write_setting(client: Client, bucket: str, name: str, value: object) -> None
 
 
 def in_order(changes: Mapping[str, object]) -> list[str]:
-    """The names of changed settings in an order that S3 takes: first those that go."""
+    """Sort the changed settings into an order that S3 accepts, with removals first."""
     return sorted(
         changes, key=lambda name: (not _is_nothing(changes[name]), BUCKET_SETTINGS.index(name))
     )
 
 
 def _says_the_same(declared: Any, found: Any) -> bool:
-    """Compare documents; S3 leaves out what is off, and names rules that have no name."""
+    """Compare documents, allowing for S3 omitting disabled options and generating rule IDs."""
     if isinstance(declared, Mapping) and isinstance(found, Mapping):
         return all(
             _says_the_same(declared.get(key), found.get(key))
@@ -110,7 +111,7 @@ def _is_nothing(value: object) -> bool:
 
 
 def _plain(value: Any) -> Any:
-    """An answer of boto3 in the form that documents have here."""
+    """Convert a boto3 response to a plain document with dates as strings."""
     if isinstance(value, Mapping):
         return {key: _plain(item) for key, item in value.items() if key != "ResponseMetadata"}
     if isinstance(value, list):
@@ -133,7 +134,7 @@ def _write_acl(client: Client, bucket: str, acl: Any) -> None:
 
 
 def _grants_of(acl: Mapping[str, Any], owner_id: str = "") -> _Grants:
-    """Who may do what, besides the owner, who may do everything."""
+    """Return an ACL's grants, excluding the owner's full control."""
     grants = {
         (grant["Grantee"].get("ID") or grant["Grantee"]["URI"], grant["Permission"])
         for grant in acl.get("Grants", [])
@@ -167,10 +168,10 @@ def _acl_document(grants: _Grants) -> Any:
 def _document(
     read: str, write: str, remove: str, parameter: str, *, is_wrapped: bool = False
 ) -> _Setting:
-    """A setting that S3 keeps as a document, by the names of the client's methods.
+    """Define a setting that S3 stores as a document, given the names of its boto3 methods.
 
-    `write` takes it as `parameter`; `read` has it under that name too if it `is_wrapped`, else for
-    the whole answer.
+    `write` takes the document as `parameter`. If `is_wrapped` is true, the response of `read` has
+    the document under the same key. Otherwise the whole response is the document.
     """
 
     def found(client: Client, bucket: str) -> Any:
@@ -189,7 +190,7 @@ def _put_versioning(client: Client, bucket: str, status: str) -> None:
 
 
 def _put_object_lock(client: Client, bucket: str, lock: Any) -> None:
-    _put_versioning(client, bucket, "Enabled")  # only versions can be locked
+    _put_versioning(client, bucket, "Enabled")  # Object lock requires versioning.
     client.put_object_lock_configuration(Bucket=bucket, ObjectLockConfiguration=lock)
 
 
@@ -247,7 +248,7 @@ _SETTINGS: Mapping[str, _Setting] = {
         is_wrapped=True,
     ),
     "lifecycle": _Setting(
-        # Beside the document S3 answers a default that a stack file doesn't have.
+        # Keep only the rules, because S3 also returns a default that stack files do not declare.
         lambda client, bucket: {
             "Rules": client.get_bucket_lifecycle_configuration(Bucket=bucket)["Rules"]
         },

@@ -1,4 +1,4 @@
-"""Where a region answers and as whom to talk to it."""
+"""The endpoint and credentials for connecting to a region."""
 
 from __future__ import annotations
 
@@ -10,8 +10,9 @@ class Connection:
     """An endpoint with root credentials.
 
     Attributes:
-        other_endpoints: Of further nodes of the region, which do as well (`health.answering`).
-        authority: In PEM, what vouches for the region's certificate; None for the public ones.
+        other_endpoints: The endpoints of the region's other nodes, as fallbacks. See
+            `health.answering`.
+        authority: The CA certificate of the region in PEM format, or None for the public CAs.
     """
 
     endpoint: str

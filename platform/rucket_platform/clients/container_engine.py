@@ -1,6 +1,6 @@
-"""The container engine: Docker, or whatever speaks its API.
+"""Connects to Docker or a compatible container engine.
 
-Which one is said by `DOCKER_HOST`, else it is the socket that Docker makes.
+`DOCKER_HOST` selects the engine. The default is Docker's standard socket.
 """
 
 from __future__ import annotations
@@ -16,15 +16,16 @@ from rucket_platform.errors import EngineUnavailable
 if TYPE_CHECKING:
     from docker import DockerClient
 
-# A removal or a start on a busy machine takes its time; a hung engine must not hang us.
+# Long enough to start or remove a container on a busy machine, but bounded in case the engine
+# hangs.
 _TIMEOUT_S = 120
 
 
 def connect_engine(*, timeout_s: int = _TIMEOUT_S) -> DockerClient:
-    """Connect to the engine; the caller closes the client.
+    """Connect to the engine. The caller must close the client.
 
     Raises:
-        EngineUnavailable: None answers.
+        EngineUnavailable: The engine does not respond.
     """
     try:
         client = docker.from_env(timeout=timeout_s)

@@ -22,9 +22,9 @@ if TYPE_CHECKING:
         ObjectIdentifierTypeDef,
     )
 
-# XML 1.0 has no way to write these, and DeleteObjects names its keys in XML.
+# XML 1.0 cannot represent these characters, and DeleteObjects sends its keys as XML.
 _NOT_IN_XML = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
-# What servers without versions answer who asks for some.
+# The statuses with which servers that lack versioning reject a version listing.
 _WITHOUT_VERSIONS = (
     HTTPStatus.BAD_REQUEST,
     HTTPStatus.METHOD_NOT_ALLOWED,
@@ -33,18 +33,19 @@ _WITHOUT_VERSIONS = (
 
 
 class _Refusal(NamedTuple):
-    """A version that stays, and what the server says of it."""
+    """A version that could not be deleted, and the server's error."""
 
     version: Any
     reason: str
 
 
 def empty_bucket(client: S3Client, bucket: str) -> None:
-    """Delete all that is in a bucket, governance mode or not.
+    """Delete all contents of a bucket, bypassing governance retention if necessary.
 
     Raises:
-        ResourceRefused: Something can't be deleted; names it, and what protects it.
-        ClientError: The server refused something else.
+        ResourceRefused: A version cannot be deleted. The message names the key and its
+            protection.
+        ClientError: The server refused another request.
     """
     refused: list[_Refusal] = []
     for page in _pages_of_versions(client, bucket):
@@ -73,7 +74,7 @@ def _delete_together(
         "Errors", []
     )
     if any(error.get("Code") == "AccessDenied" for error in errors):
-        # Only then: who may not bypass a retention is refused for the question alone.
+        # Request the bypass only when needed, because it fails for users without that permission.
         errors = client.delete_objects(
             Bucket=bucket, Delete=delete, BypassGovernanceRetention=True
         ).get("Errors", [])
@@ -81,13 +82,13 @@ def _delete_together(
 
 
 def _delete_one(client: S3Client, bucket: str, entry: ObjectIdentifierTypeDef) -> list[_Refusal]:
-    """As `_delete_together`, for a key that its request can't name."""
+    """Like `_delete_together`, for a key that cannot be represented in XML."""
     named: Any = {"Bucket": bucket, **entry}
     try:
         try:
             client.delete_object(**named)
         except ClientError as error:
-            # An error that names such a key is no XML either: only its status can be read.
+            # An error response that contains such a key is invalid XML, so rely on the status code.
             if error.response["ResponseMetadata"]["HTTPStatusCode"] != HTTPStatus.FORBIDDEN:
                 raise
             client.delete_object(**named, BypassGovernanceRetention=True)
@@ -98,7 +99,7 @@ def _delete_one(client: S3Client, bucket: str, entry: ObjectIdentifierTypeDef) -
 
 
 def _protection(client: S3Client, bucket: str, version: Any) -> str:
-    """What keeps a version from being deleted; empty if it is no lock."""
+    """Describe the object lock on a version. Returns an empty string if there is no lock."""
     try:
         head = client.head_object(
             Bucket=bucket, Key=version["Key"], VersionId=version.get("VersionId") or "null"
@@ -113,7 +114,7 @@ def _protection(client: S3Client, bucket: str, version: Any) -> str:
 
 
 def _abort_uploads(client: S3Client, bucket: str) -> None:
-    # SDKs request and undo the encoding of keys only in listings of objects.
+    # SDKs URL-encode and decode keys automatically only in object listings.
     for page in pages_of(client, "list_multipart_uploads", Bucket=bucket, EncodingType="url"):
         decode = unquote_plus if page.get("EncodingType") == "url" else str
         for upload in page.get("Uploads", []):
@@ -123,7 +124,7 @@ def _abort_uploads(client: S3Client, bucket: str) -> None:
 
 
 def _pages_of_versions(client: S3Client, bucket: str) -> Iterator[list[ObjectIdentifierTypeDef]]:
-    """Versions and delete markers, or the objects of a server that keeps none."""
+    """Yield pages of versions and delete markers, or of objects if the server lacks versioning."""
     try:
         for listed in pages_of(client, "list_object_versions", Bucket=bucket):
             page: list[ObjectIdentifierTypeDef] = [

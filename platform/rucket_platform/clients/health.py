@@ -1,9 +1,10 @@
-"""Asks a node whether it lives and whether it can commit. No credentials.
+"""Unauthenticated liveness and readiness probes.
 
-Nor is a node's certificate verified: it names the host that clients use, which may be another one
-than the address at which a single node is asked. Nothing is sent that an impostor could use.
+The probes do not verify a node's certificate, because the certificate names the public host rather
+than the address of an individual node. They send nothing that an impostor could use.
 
-The front runs on hosts that have what the server depends on, so that this takes Python alone.
+This module uses only the standard library, because the load balancer imports it on hosts that have
+only the server's dependencies.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ _READY = "/minio/health/ready"
 
 
 class Health(StrEnum):
-    """What a node answers."""
+    """The result of a readiness probe."""
 
     READY = "ready"
     NOT_READY = "not ready"
@@ -33,7 +34,7 @@ class Health(StrEnum):
 
 @cache
 def _any_certificate() -> ssl.SSLContext:
-    """Kept: making one takes longer than a probe."""
+    """Return a non-verifying SSL context. Cached, because creating it is slower than a probe."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
@@ -41,7 +42,7 @@ def _any_certificate() -> ssl.SSLContext:
 
 
 def probe(endpoint: str, *, timeout_s: float) -> Health:
-    """Ask `endpoint` once."""
+    """Probe the readiness of `endpoint` once."""
     status = _ask(endpoint, _READY, timeout_s)
     if status is None:
         return Health.UNREACHABLE
@@ -49,7 +50,7 @@ def probe(endpoint: str, *, timeout_s: float) -> Health:
 
 
 def answering(endpoints: Sequence[str], *, timeout_s: float = 2.0) -> str:
-    """The first of a region's endpoints that is ready; the first one if none is."""
+    """Return the first endpoint that is ready, or the first endpoint if none is ready."""
     if len(endpoints) == 1:
         return endpoints[0]
     ready = (one for one in endpoints if probe(one, timeout_s=timeout_s) is Health.READY)
@@ -57,12 +58,12 @@ def answering(endpoints: Sequence[str], *, timeout_s: float = 2.0) -> str:
 
 
 def is_live(endpoint: str, *, timeout_s: float) -> bool:
-    """Tell whether the process behind `endpoint` serves requests at all."""
+    """Return whether the process behind `endpoint` passes its liveness check."""
     return _ask(endpoint, _LIVE, timeout_s) == HTTPStatus.OK
 
 
 def _ask(endpoint: str, path: str, timeout_s: float) -> int | None:
-    """The status of the answer; None where there is none."""
+    """Send a GET request and return the status code, or None if there is no response."""
     url = urlsplit(endpoint)
     assert url.hostname is not None
     connection = (

@@ -52,7 +52,7 @@ class IamClient:
             aws_access_key_id=connection.access_key_id,
             aws_secret_access_key=connection.secret_access_key,
             verify=authority_file(connection.authority),
-            # A repeated CreateAccessKey would leave a key whose secret nobody knows.
+            # Retrying CreateAccessKey could leave behind a key whose secret was never received.
             config=Config(
                 retries={"total_max_attempts": 1}, connect_timeout=5, read_timeout=30, proxies={}
             ),

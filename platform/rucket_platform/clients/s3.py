@@ -1,4 +1,4 @@
-"""S3 through boto3. The only module that imports it."""
+"""Creates boto3 S3 clients and manages the buckets of a region."""
 
 from __future__ import annotations
 
@@ -24,19 +24,19 @@ if TYPE_CHECKING:
     from rucket_platform.clients.connection import Connection
 
 _LOCK: Final = threading.Lock()
-"""A session makes one client at a time."""
+"""Serializes client creation, because a boto3 session is not thread-safe."""
 
 
 @cache
 def _session() -> boto3.session.Session:
-    """One for all: each reads the descriptions of S3 anew, which takes longer than a request."""
+    """Return a shared session. Loading the S3 service model takes longer than a request."""
     return boto3.session.Session()
 
 
 def s3_client(connection: Connection, *, attempt_count_max: int = 5) -> S3Client:
-    """A boto3 client that speaks to one endpoint, whatever proxy the environment names.
+    """Create a boto3 client for an endpoint, ignoring any proxy set in the environment.
 
-    The caller closes it.
+    The caller must close the client.
     """
     with _LOCK:
         client: S3Client = _session().client(
@@ -58,7 +58,7 @@ def s3_client(connection: Connection, *, attempt_count_max: int = 5) -> S3Client
 
 
 class Buckets:
-    """The buckets of one region; a context that closes its connections."""
+    """Manages the buckets of a region. Use as a context manager to close the connections."""
 
     def __init__(self, connection: Connection, *, attempt_count_max: int = 5) -> None:
         self._endpoint = connection.endpoint
@@ -72,11 +72,11 @@ class Buckets:
         self._client.close()
 
     def names(self) -> list[str]:
-        """The buckets that the requester owns.
+        """Return the names of the buckets that the requester owns.
 
         Raises:
-            ResourceRefused: The server refused, for instance the keys.
-            ServerUnreachable: The region doesn't answer.
+            ResourceRefused: The server refused the request, for example because of bad credentials.
+            ServerUnreachable: The region does not respond.
         """
         try:
             pages = list(pages_of(self._client, "list_buckets"))
@@ -90,11 +90,11 @@ class Buckets:
         return [bucket["Name"] for page in pages for bucket in page.get("Buckets", [])]
 
     def exists(self, bucket: str) -> bool:
-        """Tell whether the bucket is there and ours.
+        """Return whether the bucket exists.
 
         Raises:
-            ResourceRefused: It belongs to somebody else.
-            ServerUnreachable: The region doesn't answer.
+            ResourceRefused: The bucket belongs to another account.
+            ServerUnreachable: The region does not respond.
         """
         try:
             self._client.head_bucket(Bucket=bucket)
@@ -110,12 +110,13 @@ class Buckets:
         """Create the bucket.
 
         Raises:
-            ResourceRefused: The server refused, for instance because it exists.
-            ServerUnreachable: The region doesn't answer.
+            ResourceRefused: The server refused the request, for example because the bucket exists.
+            ServerUnreachable: The region does not respond.
         """
         try:
             if self._region == "us-east-1":
-                # There, S3 wants no constraint and answers a repeated create with 200.
+                # In us-east-1, S3 takes no location constraint and returns 200 for a repeated
+                # create.
                 self._client.create_bucket(Bucket=bucket)
             else:
                 self._client.create_bucket(
@@ -128,11 +129,13 @@ class Buckets:
             raise self._unreachable(error) from error
 
     def settings(self, bucket: str, declared: Mapping[str, object]) -> dict[str, Any]:
-        """What the bucket has where something is declared, in the declared words if it is that.
+        """Read the current value of each declared setting.
+
+        A value that is equivalent to its declaration is returned in the declared form.
 
         Raises:
-            ResourceRefused: The server refused.
-            ServerUnreachable: The region doesn't answer.
+            ResourceRefused: The server refused a request.
+            ServerUnreachable: The region does not respond.
         """
         try:
             return {
@@ -145,11 +148,11 @@ class Buckets:
             raise self._unreachable(error) from error
 
     def configure(self, bucket: str, changes: Mapping[str, object]) -> None:
-        """Change settings of the bucket; None takes one away. Repeating it is fine.
+        """Apply setting changes to the bucket. None removes a setting. The call is idempotent.
 
         Raises:
-            ResourceRefused: The server refused; says which of them.
-            ServerUnreachable: The region doesn't answer.
+            ResourceRefused: The server refused a change. The message names the setting.
+            ServerUnreachable: The region does not respond.
         """
         for name in in_order(changes):
             try:
@@ -160,15 +163,16 @@ class Buckets:
                 raise self._unreachable(error) from error
 
     def delete(self, bucket: str, *, force: bool) -> None:
-        """Delete the bucket; one that is gone already is fine.
+        """Delete the bucket if it exists.
 
         Args:
-            force: Delete what is in it as well: objects, all versions of them (a retention that
-                the requester may bypass doesn't keep them), unfinished uploads.
+            force: First delete all objects, versions and unfinished uploads, bypassing governance
+                retention if the requester is allowed to.
 
         Raises:
-            ResourceRefused: It isn't empty and `force` is off, or the server refused.
-            ServerUnreachable: The region doesn't answer.
+            ResourceRefused: The bucket is not empty and `force` is false, or the server refused a
+                request.
+            ServerUnreachable: The region does not respond.
         """
         try:
             if force:

@@ -1,4 +1,4 @@
-"""Rucket in a container, for tests of any project: see docs/testcontainers.md."""
+"""Runs Rucket in a container for the tests of any project. See docs/testcontainers.md."""
 
 from rucket_platform.containers.rucket_container import RucketConfig, RucketContainer, RucketUser
 

@@ -1,12 +1,10 @@
-"""What can go wrong around a server, done on purpose and undone.
+"""Reversible fault injection for chaos tests.
 
-```
-toxiproxy     the network between clients and a server
-processes     a server's processes: killed, stopped, one by one or all
-disks         a disk that is full, and a small one to fill
-loop_disks    a disk in a file that is slow, or fails
-write_limits  how many writes a second processes may have
-hosts         the hosts of a deployed stack, by SSH
-pods          its pods, by kubectl; pod_agent is what runs in them
-```
+toxiproxy     network faults between clients and a server
+processes     kills or suspends a server's processes
+disks         fills a disk, and mounts a small disk to fill
+loop_disks    a loop device that can be throttled or made to fail
+write_limits  limits the write IOPS of processes
+hosts         faults on the hosts of a deployed stack, over SSH
+pods          faults in the pods of a deployed stack, through kubectl and pod_agent
 """

@@ -1,4 +1,4 @@
-"""A disk that is full, and a small one to fill: a tmpfs, which only root may mount."""
+"""Fills a disk, and mounts a small tmpfs to fill. Mounting requires root."""
 
 from __future__ import annotations
 
@@ -25,32 +25,32 @@ class FullDisk(Protocol):
     """A disk that can be filled."""
 
     def fill(self) -> None:
-        """Take all the room there is."""
+        """Use up all free space."""
 
     def free(self) -> None:
-        """Give the room back."""
+        """Release the space that `fill` used."""
 
 
 class SmallDisk:
-    """A mounted file system."""
+    """A small mounted file system."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
 
     def fill(self) -> None:
-        """Take all the room there is."""
+        """Use up all free space."""
         fill(self.directory)
 
     def free(self) -> None:
-        """Give the room back."""
+        """Release the space that `fill` used."""
         free(self.directory)
 
 
 def fill(directory: Path) -> None:
-    """Take all the room that a file system has; `directory` is its uppermost one.
+    """Use up all free space of the file system that is mounted at `directory`.
 
     Raises:
-        FaultError: Something else than that keeps it from taking more.
+        FaultError: Allocation failed for a reason other than a full disk.
     """
     piece_bytes = _LARGEST_PIECE_BYTES
     try:
@@ -69,12 +69,12 @@ def fill(directory: Path) -> None:
 
 
 def free(directory: Path) -> None:
-    """Give back what `fill` has taken."""
+    """Release the space that `fill` used."""
     (directory / _BALLAST).unlink(missing_ok=True)
 
 
 def can_mount() -> bool:
-    """Whether this user may mount a small disk here: asked by trying."""
+    """Probe whether the current user can mount a small disk."""
     if os.geteuid() != 0 or shutil.which("mount") is None:
         return False
     try:
@@ -86,10 +86,10 @@ def can_mount() -> bool:
 
 @contextmanager
 def small_disk(size_bytes: int) -> Iterator[SmallDisk]:
-    """A disk for as long as the context is open.
+    """Mount a small tmpfs until the context exits.
 
     Raises:
-        FaultError: It can't be mounted.
+        FaultError: The file system could not be mounted.
     """
     directory = Path(tempfile.mkdtemp(prefix="rucket-small-disk-"))
     try:
@@ -105,13 +105,13 @@ def small_disk(size_bytes: int) -> Iterator[SmallDisk]:
 
 
 def run_tool(*command: str, accepted: tuple[int, ...] = (0,)) -> None:
-    """Run a tool that changes disks.
+    """Run a disk management command.
 
     Args:
-        accepted: The exit codes that mean that it worked.
+        accepted: The exit codes that indicate success.
 
     Raises:
-        FaultError: It didn't.
+        FaultError: The command failed.
     """
     try:
         ended = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)

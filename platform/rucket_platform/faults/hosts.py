@@ -1,6 +1,6 @@
-"""Hosts of a deployment, broken on purpose by SSH.
+"""Injects faults on the hosts of a deployment over SSH.
 
-What lasts is taken back by the host itself when its time is over, whatever becomes of this machine.
+Each host clears a lasting fault by itself after a timeout, even if this machine has gone down.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ if TYPE_CHECKING:
     from rucket_platform.hosts.nodes import HostPlan
 
 LASTS_S_MAX = 300
-"""For so long a host stays broken if nobody mends it."""
+"""The time after which a host clears a fault by itself."""
 _BACK_TIMEOUT_S = 600.0
 
 
 class HostFault(StrEnum):
-    """What can be done to a host; `host_agent.py` does it."""
+    """The faults that `host_agent.py` can inject on a host."""
 
     KILL = "kill -9"
     FREEZE = "node frozen"
@@ -36,11 +36,11 @@ class HostFault(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class BreakableHost:
-    """A host with a node of a stack.
+    """A host that runs a node of a stack and is available for fault injection.
 
     Attributes:
-        ports: Where it listens, and where it reaches others.
-        keeps_data: Whether the stack file wants its data to be kept.
+        ports: The ports that the node listens on or connects to.
+        keeps_data: Whether the stack file has `data: keep`.
     """
 
     plan: HostPlan
@@ -49,14 +49,14 @@ class BreakableHost:
 
     @property
     def node(self) -> str:
-        """The name of its node."""
+        """The name of the host's node."""
         return self.plan.node.name
 
     def harm(self, fault: HostFault) -> str:
-        """Break it; return which of its boots that was in.
+        """Inject a fault and return the host's current boot ID.
 
         Raises:
-            FaultError: It can't be reached, or can't be broken so.
+            FaultError: The host is unreachable or does not support the fault.
         """
         request: InjectRequest = {
             "fault": fault.name,
@@ -71,13 +71,13 @@ class BreakableHost:
             raise FaultError(str(error)) from error
 
     def mend(self, fault: HostFault, boot_id: str) -> None:
-        """Take back what lasts; return when the node is ready again.
+        """Clear a fault and wait until the node is ready again.
 
         Args:
-            boot_id: What `harm` returned.
+            boot_id: The boot ID that `harm` returned.
 
         Raises:
-            FaultError: The host can't be mended, or the node doesn't come back.
+            FaultError: The fault could not be cleared, or the node did not come back.
         """
 
         def is_mended() -> bool:
@@ -88,7 +88,7 @@ class BreakableHost:
                     ClearRequest(data_dir=self.plan.node.settings.data_dir),
                 )
             except HostUnreachable:
-                return False  # it may be on its way back
+                return False  # The host may still be rebooting.
             return fault is not HostFault.REBOOT or found["boot_id"] != boot_id
 
         def is_ready() -> bool:

@@ -1,8 +1,7 @@
-"""A disk in a file: an ext4 file system on a loop device, which can be slow and fail as disks do.
+"""An ext4 file system on a loop device that can be throttled or made to fail. Requires root.
 
-It is slowed down by a limit on the writes of a group of processes, and taken read-only as the
-kernel does it with a disk that reports errors: whoever has a file open for writing is told so with
-the next write. Root only.
+Throttling limits the write rate of a cgroup. A failure makes the file system read-only, as the
+kernel does after disk errors, so the next write to any open file returns an error.
 """
 
 from __future__ import annotations
@@ -28,49 +27,48 @@ _BUSY = "target is busy"
 _UNMOUNT_TIMEOUT_S = 10.0
 _SMALLEST_SIZE_BYTES = 8 * 1024 * 1024
 _REPAIRED = (0, 1)
-"""What e2fsck says of a file system that is in order, or that it has put in order."""
+"""The exit codes of e2fsck for a clean and for a repaired file system."""
 
 
 @dataclass(frozen=True, slots=True)
 class LoopDisk:
-    """A mounted file system."""
+    """A file system that is mounted from an image file."""
 
     directory: Path
     image: Path
 
     def fill(self) -> None:
-        """Take all the room there is."""
+        """Use up all free space."""
         fill(self.directory)
 
     def free(self) -> None:
-        """Give the room back."""
+        """Release the space that `fill` used."""
         free(self.directory)
 
     def slow_down(self, pids: Sequence[int], writes_per_s: int) -> None:
-        """Let processes, and those they start later, have so many writes a second; all others are
-        as fast as before.
+        """Limit the write rate of the given processes and their future children.
 
         Raises:
-            FaultError: This machine has no such limit.
+            FaultError: This machine does not support write limits.
         """
         self._limit.begin(self._device_number(), pids, writes_per_s)
 
     def speed_up(self) -> None:
-        """Take the limit back."""
+        """Remove the write limit."""
         self._limit.end(self._device_number())
 
     def fail(self) -> None:
-        """Take it read-only at once; what was not synced may be lost."""
+        """Make the file system read-only immediately. Unsynced data may be lost."""
         run_tool("mount", "-o", "remount,abort", str(self.directory))
 
     def repair(self) -> None:
-        """Check it and mount it again. Nobody may have a file of it open.
+        """Unmount, check and remount the file system. All its files must be closed.
 
         Raises:
-            WaitTimeout: Somebody has.
-            FaultError: It is beyond repair.
+            WaitTimeout: A process still has a file open.
+            FaultError: The file system cannot be repaired.
         """
-        # The kernel closes the files of a process some moments after it is known to have ended.
+        # The kernel may close a process's files shortly after reporting its exit.
         wait_until(self._unmount, timeout_s=_UNMOUNT_TIMEOUT_S, what=f"{self.directory} to be free")
         run_tool("e2fsck", "-p", str(self.image), accepted=_REPAIRED)
         self.mount()
@@ -85,11 +83,11 @@ class LoopDisk:
         return True
 
     def mount(self) -> None:
-        """Mount it."""
+        """Mount the image."""
         run_tool("mount", "-o", "loop", str(self.image), str(self.directory))
 
     def release(self) -> None:
-        """Unmount it, and let go of the processes that were slowed down."""
+        """Unmount the file system and release the throttled processes."""
         run_tool("umount", "--lazy", str(self.directory))
         self._limit.release()
 
@@ -103,12 +101,12 @@ class LoopDisk:
 
 
 def can_loop() -> bool:
-    """Whether this user may mount a file system in a file here: asked by trying."""
+    """Probe whether the current user can mount a loop disk and make it fail."""
     return _works(LoopDisk.fail)
 
 
 def can_slow_down() -> bool:
-    """Whether such a disk can be slowed down as well: asked by trying."""
+    """Probe whether the current user can mount and throttle a loop disk."""
     return _works(lambda disk: disk.slow_down((), 1000))
 
 
@@ -125,10 +123,10 @@ def _works(fault: Callable[[LoopDisk], None]) -> bool:
 
 @contextmanager
 def loop_disk(size_bytes: int) -> Iterator[LoopDisk]:
-    """A disk for as long as the context is open.
+    """Create and mount a loop disk until the context exits.
 
     Raises:
-        FaultError: It can't be made or mounted.
+        FaultError: The disk could not be created or mounted.
     """
     folder = Path(tempfile.mkdtemp(prefix="rucket-loop-disk-"))
     try:

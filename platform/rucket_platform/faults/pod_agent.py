@@ -1,7 +1,7 @@
-"""Runs in a pod, by `python3 -c`, and breaks it: `ACTION LASTS_S [CLAIM_BYTES]`.
+"""Injects a fault from inside a pod. Run with `python3 -c` and `ACTION LASTS_S [CLAIM_BYTES]`.
 
-A lasting fault is taken back when the standard input closes, as it does once the caller is gone,
-and after LASTS_S at the latest. It needs nothing but the standard library.
+A lasting fault is cleared when stdin closes, which happens if the caller disappears, or after
+LASTS_S at the latest. The script uses only the standard library.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 BROKEN: Final = "broken"
-"""The line that it prints once the fault is in effect."""
+"""The line that the agent prints once the fault is in effect."""
 WAIT: Final = "WAIT"
 """The action that only keeps a container alive."""
 
@@ -37,7 +37,7 @@ _AFTER_LOCAL_ROUTES: Final = 1
 
 
 def main(action: str, lasts_s: str, claim_bytes: str = "0") -> None:
-    """Break the pod, say so, and wait for the end of the fault."""
+    """Inject the fault, confirm it on stdout and wait until it should be cleared."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     if action == WAIT:
         time.sleep(float(lasts_s))
@@ -58,13 +58,16 @@ def main(action: str, lasts_s: str, claim_bytes: str = "0") -> None:
 
 
 def _server_processes() -> list[int]:
-    """The supervisor's children. It is process 1, which no signal from its container stops."""
+    """Return the supervisor's children.
+
+    The supervisor itself is PID 1, so it cannot be stopped or killed from inside its container.
+    """
     words = Path("/proc/1/cmdline").read_bytes().split(b"\0")
     if not any(b"rucket" in word for word in words):
         sys.exit("process 1 of the container isn't Rucket's supervisor, so no process was touched")
     children = []
     for status in Path("/proc").glob("[0-9]*/status"):
-        with suppress(OSError):  # it has ended meanwhile
+        with suppress(OSError):  # The process has already exited.
             if "\nPPid:\t1\n" in status.read_text():
                 children.append(int(status.parent.name))
     return children
@@ -78,7 +81,7 @@ def _signal(processes: list[int], number: signal.Signals) -> None:
 
 @contextmanager
 def _full_volume(claim_bytes: int) -> Iterator[None]:
-    """The ballast has no name, so its room is free again however this process ends."""
+    """Fill the volume with an unnamed file, which is freed no matter how this process exits."""
     disk = os.statvfs(_DATA)
     if disk.f_blocks * disk.f_frsize > 2 * claim_bytes:
         sys.exit(
@@ -100,9 +103,10 @@ def _full_volume(claim_bytes: int) -> Iterator[None]:
 
 @contextmanager
 def _without_routes() -> Iterator[None]:
-    """`ip rule add priority 1 unreachable`, for an image that has no `ip`.
+    """Do the equivalent of `ip rule add priority 1 unreachable`, as the image has no `ip`.
 
-    No packet leaves the pod, acknowledgements included, so connections stand still both ways.
+    No packet can leave the pod, including acknowledgements, so connections stall in both
+    directions.
     """
     with ExitStack() as rules:
         for family in (socket.AF_INET, socket.AF_INET6):

@@ -1,4 +1,4 @@
-"""Pods of a deployment, broken on purpose by the API of Kubernetes."""
+"""Injects faults into the pods of a deployment through the Kubernetes API."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ _NETWORK_ADMIN: Final = {
 
 
 class PodFault(StrEnum):
-    """What can be done to a pod; `pod_agent.py` knows how."""
+    """The faults that can be injected into a pod. See `pod_agent.py`."""
 
     KILL = "kill -9"
     FREEZE = "frozen"
@@ -49,10 +49,10 @@ class PodFault(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class BreakablePod:
-    """A pod of a stack; its node has the same name.
+    """A pod that is available for fault injection. Its node has the same name.
 
     Attributes:
-        keeps_data: Whether the stack file wants its data to be kept.
+        keeps_data: Whether the stack file has `data: keep`.
     """
 
     pods: Pods
@@ -61,10 +61,10 @@ class BreakablePod:
 
     @contextmanager
     def broken(self, fault: PodFault) -> Iterator[None]:
-        """Break it until the block ends; leave the block once the pod is ready again.
+        """Inject a fault for the duration of the block, then wait until the pod is ready again.
 
         Raises:
-            FaultError: It can't be broken so, or doesn't come back.
+            FaultError: The fault could not be injected, or the pod did not come back.
         """
         try:
             pod = self.pods.get(f"pod/{self.name}")
@@ -85,7 +85,8 @@ class BreakablePod:
         if fault is PodFault.DELETE:
             self.pods.kubectl(*delete)
             return
-        # Only the kubelet can kill the supervisor. Not --force: two pods might use one volume.
+        # Only the kubelet can kill the supervisor. Avoid --force, which could let two pods use the
+        # same volume.
         self.pods.execute(f"pod/{self.name}", (*_AGENT, fault.name, "0"))
         self.pods.kubectl(*delete, "--grace-period=1")
 
@@ -97,7 +98,7 @@ class BreakablePod:
             arguments.append(str(bytes_of(claim["status"]["capacity"]["storage"])))
         where = ("exec", "--stdin", f"pod/{self.name}", "--container", container)
         pipe = subprocess.PIPE
-        # In a session of its own, Ctrl-C doesn't end it before the fault is taken back.
+        # A separate session keeps Ctrl-C from killing the agent before it clears the fault.
         with subprocess.Popen(
             self.pods.command(*where, "--", *_AGENT, *arguments),
             stdin=pipe,
@@ -120,7 +121,7 @@ class BreakablePod:
             raise SubstrateError(said or f"no answer within {_ANSWER_TIMEOUT_S:.0f} s")
 
     def _add_network_admin(self) -> str:
-        """Give the pod an ephemeral container that may change its routes; return its name."""
+        """Add an ephemeral container that can change the pod's routes, and return its name."""
         name = f"chaos-{secrets.token_hex(3)}"
         pod = self.pods.get(f"pod/{self.name}")
         (server,) = (one for one in pod["spec"]["containers"] if one["name"] == CONTAINER)
@@ -128,12 +129,12 @@ class BreakablePod:
             "name": name,
             "image": server["image"],
             "imagePullPolicy": "IfNotPresent",
-            # It outlives the fault, which is taken back from within it.
+            # The container must outlive the fault, because the fault is cleared from inside it.
             "command": [*_AGENT, pod_agent.WAIT, str(2 * _ANSWER_TIMEOUT_S + LASTS_S_MAX)],
             "securityContext": _NETWORK_ADMIN,
         }
         pod["spec"].setdefault("ephemeralContainers", []).append(container)
-        del pod["metadata"]["resourceVersion"]  # the kubelet may report meanwhile
+        del pod["metadata"]["resourceVersion"]  # The kubelet may update the pod concurrently.
         namespace = self.pods.namespace
         path = f"/api/v1/namespaces/{namespace}/pods/{self.name}/ephemeralcontainers"
         try:
@@ -170,10 +171,10 @@ class BreakablePod:
 
 
 def bytes_of(quantity: str) -> int:
-    """The size of a volume, as Kubernetes writes it: `5Gi`, `100G`, `1073741824`.
+    """Parse a Kubernetes quantity such as `5Gi`, `100G` or `1073741824`.
 
     Raises:
-        SubstrateError: It is written in another way.
+        SubstrateError: The quantity has an unsupported format.
     """
     found = _QUANTITY.fullmatch(quantity)
     if found is None:
@@ -184,7 +185,7 @@ def bytes_of(quantity: str) -> int:
 
 
 def _end(agent: subprocess.Popen[str]) -> str:
-    """Close its input, so that it takes the fault back; return its errors."""
+    """Close the agent's stdin so that it clears the fault, and return its stderr."""
     try:
         return agent.communicate(timeout=_ANSWER_TIMEOUT_S)[1].strip()
     except subprocess.TimeoutExpired:

@@ -1,7 +1,7 @@
-"""A server's processes: killed or stopped, all of them or those of one role.
+"""Kills or signals a server's processes, either all together or by role.
 
-Roles are Rucket's own, read from the names of its processes, which share one command line; a server
-of another make has only "group".
+Rucket's processes share a command line, so their roles are read from the process names. Other
+servers support only the role "group".
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from rucket_platform.errors import FaultError, WaitTimeout
 from rucket_platform.wait import wait_until
 
 _END_TIMEOUT_S = 10.0
-_NAME_LENGTH_MAX = 15  # the kernel cuts off the rest
+_NAME_LENGTH_MAX = 15  # The kernel truncates longer process names.
 
 
 class Role(StrEnum):
-    """Which processes."""
+    """Selects a server's processes by role. `GROUP` selects all processes."""
 
     GROUP = "group"
     NODE = "node"
@@ -29,13 +29,12 @@ class Role(StrEnum):
 
 
 def kill_group(pid: int) -> None:
-    """End a process and all that descend from it, at once, with no chance to say a word.
+    """Kill a process and all its descendants with SIGKILL, and wait until they have exited.
 
-    On return all have ended: who starts the server again must not take one that is still going
-    for one that is there.
+    Waiting prevents a restart from mistaking a dying process for a running server.
 
     Raises:
-        FaultError: It isn't there, or doesn't end.
+        FaultError: The process does not exist or did not exit in time.
     """
     family = _family(pid)
     for process in family:
@@ -51,10 +50,10 @@ def kill_group(pid: int) -> None:
 
 
 def members(pid: int, role: Role) -> list[psutil.Process]:
-    """The processes of a role under the supervisor `pid`, oldest first.
+    """Return the processes of a role under the supervisor `pid`, oldest first.
 
     Raises:
-        FaultError: The supervisor isn't there.
+        FaultError: The supervisor does not exist.
     """
     family = _family(pid)
     if role is Role.GROUP:
@@ -64,10 +63,10 @@ def members(pid: int, role: Role) -> list[psutil.Process]:
 
 
 def send_to_one(pid: int, role: Role, signal_number: signal.Signals) -> int:
-    """Send a signal to one process of a role, drawn at random; says to which.
+    """Send a signal to a random process of the given role, and return its PID.
 
     Raises:
-        FaultError: There is none.
+        FaultError: No process has that role.
     """
     found = members(pid, role)
     if not found:

@@ -1,4 +1,4 @@
-"""The network between clients and a server, through a real toxiproxy.
+"""Injects network faults between clients and a server with Toxiproxy.
 
 Source: https://github.com/Shopify/toxiproxy, README, "Toxics" and "HTTP API".
 """
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 _HOST = "127.0.0.1"
 _TIMEOUT_S = 20.0
-"""A change of a toxic waits for bytes on their way, also to a process that stands still."""
+"""Changing a toxic waits for in-flight data, which may be addressed to a suspended process."""
 _START_TIMEOUT_S = 15.0
 
 Stream = Literal["upstream", "downstream"]
@@ -31,12 +31,12 @@ Stream = Literal["upstream", "downstream"]
 
 @dataclass(frozen=True, slots=True)
 class Toxic:
-    """Something that happens to bytes on their way.
+    """A network fault that Toxiproxy applies to a stream.
 
     Attributes:
         type: latency, bandwidth, slow_close, timeout, reset_peer, slicer or limit_data.
-        stream: From clients to the server (upstream), or back.
-        toxicity: The share of connections that it affects.
+        stream: `upstream` is from the client to the server, and `downstream` is the reverse.
+        toxicity: The fraction of connections that are affected.
     """
 
     type: str
@@ -46,12 +46,12 @@ class Toxic:
 
     @property
     def name(self) -> str:
-        """Unique within a proxy."""
+        """The toxic's name, which is unique within a proxy."""
         return f"{self.type}_{self.stream}"
 
 
 class Proxy:
-    """One listener that forwards to one server."""
+    """A listener that forwards connections to a single server."""
 
     def __init__(self, api: httpx.Client, name: str, endpoint: str) -> None:
         self._api = api
@@ -59,7 +59,7 @@ class Proxy:
         self.endpoint = endpoint
 
     def add(self, toxic: Toxic) -> None:
-        """Begin with a toxic, on new connections and on those that are open."""
+        """Apply a toxic to both new and existing connections."""
         self._ask(
             "POST",
             f"/proxies/{self._name}/toxics",
@@ -73,10 +73,9 @@ class Proxy:
         )
 
     def change(self, toxic: Toxic) -> None:
-        """Go on with other attributes of a toxic.
+        """Update the attributes of an active toxic.
 
-        Other than `remove`, it also works while what it has held back leads to somebody who is gone
-        by now.
+        Unlike `remove`, this works even if the toxic holds data for a peer that has disappeared.
         """
         self._ask(
             "POST",
@@ -85,18 +84,18 @@ class Proxy:
         )
 
     def remove(self, toxic: Toxic) -> None:
-        """End it."""
+        """Remove a toxic."""
         self._ask("DELETE", f"/proxies/{self._name}/toxics/{toxic.name}")
 
     def set_up(self, *, is_up: bool) -> None:
-        """Accept connections, or close all and refuse new ones."""
+        """Enable or disable the proxy. Disabling closes all connections and refuses new ones."""
         self._ask("POST", f"/proxies/{self._name}", {"enabled": is_up})
 
     def check(self) -> None:
-        """Return if it still forwards: a dead proxy isn't the server's failure.
+        """Verify that the proxy is still running, so that its failure is not blamed on the server.
 
         Raises:
-            FaultError: It doesn't answer any more.
+            FaultError: Toxiproxy does not respond.
         """
         self._ask("GET", f"/proxies/{self._name}")
 
@@ -105,17 +104,17 @@ class Proxy:
 
 
 class Toxiproxy:
-    """A running toxiproxy, with as many proxies as are wanted."""
+    """A running Toxiproxy server, which can host any number of proxies."""
 
     def __init__(self, api: httpx.Client) -> None:
         self._api = api
         self._count = 0
 
     def proxy_to(self, host: str, port: int, listen_port: int, scheme: str = "http") -> Proxy:
-        """Begin to forward what comes in at a port of this machine.
+        """Create a proxy that forwards a local port to `host` and `port`.
 
         Raises:
-            FaultError: toxiproxy can't listen there, or doesn't answer.
+            FaultError: Toxiproxy cannot listen on the port or does not respond.
         """
         self._count += 1
         name = f"proxy-{self._count}"
@@ -127,10 +126,10 @@ class Toxiproxy:
 
 @contextmanager
 def run_toxiproxy(executable: Path) -> Iterator[Toxiproxy]:
-    """A toxiproxy of our own, for as long as the context is open.
+    """Run a Toxiproxy server until the context exits.
 
     Raises:
-        FaultError: It doesn't start, or doesn't answer.
+        FaultError: Toxiproxy did not start or does not respond.
     """
     (api_port,) = find_free(_HOST, 1)
     command = [str(executable), "-host", _HOST, "-port", str(api_port)]
@@ -145,13 +144,13 @@ def run_toxiproxy(executable: Path) -> Iterator[Toxiproxy]:
 
 @contextmanager
 def proxy_to(executable: Path, host: str, port: int, scheme: str = "http") -> Iterator[Proxy]:
-    """A proxy to a server, for as long as the context is open.
+    """Run a proxy to a server until the context exits.
 
-    With the scheme `https` clients find the server's own certificate behind it, which has to name
-    the loopback address of this machine.
+    With the `https` scheme, clients see the server's certificate, which must therefore be valid for
+    the loopback address.
 
     Raises:
-        FaultError: toxiproxy doesn't start, or doesn't answer.
+        FaultError: Toxiproxy did not start or does not respond.
     """
     with run_toxiproxy(executable) as toxiproxy:
         (listen_port,) = find_free(_HOST, 1)

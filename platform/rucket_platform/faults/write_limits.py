@@ -1,7 +1,7 @@
-"""How many writes a second a group of processes may have on a disk: cgroups, of either version.
+"""Limits the write IOPS of a group of processes on a disk, using cgroup v1 or v2.
 
-Version 2 counts what the kernel writes for the processes later on as well, version 1 only what they
-write themselves, as with a sync.
+Version 2 also counts the kernel's background writeback. Version 1 counts only the writes that the
+processes issue directly, for example through a sync.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _MEMBERS = "cgroup.procs"
 
 @dataclass(frozen=True, slots=True)
 class _Version:
-    """Where groups are made, and how a limit is written."""
+    """The cgroup root and the limit syntax of a cgroup version."""
 
     root: Path
     file: str
@@ -37,25 +37,26 @@ _VERSION_2 = _Version(_CGROUPS, "io.max", "{device} wiops={count}", "{device} wi
 
 
 class WriteLimit:
-    """A limit for the processes of one group on one disk; nobody is in it at first."""
+    """A write limit for a cgroup on a single disk. The cgroup is initially empty."""
 
     def __init__(self, name: str) -> None:
         self._version = _VERSION_1 if _VERSION_1.root.exists() else _VERSION_2
         self._group = self._version.root / name
 
     def begin(self, device: str, pids: Sequence[int], writes_per_s: int) -> None:
-        """Limit processes, and those they start later.
+        """Limit the given processes and their future children.
 
         Args:
-            device: Its numbers, as "7:0".
-            writes_per_s: What they have together.
+            device: The device's major and minor numbers, such as "7:0".
+            writes_per_s: The combined limit of all the processes.
 
         Raises:
-            FaultError: This machine has no such limit.
+            FaultError: This machine does not support write limits.
         """
         try:
             if self._version is _VERSION_2:
-                # Stays: others may count on it by the time that this group goes.
+                # The controller is never disabled again, because other cgroups may come to depend
+                # on it.
                 _tell(self._version.root / "cgroup.subtree_control", "+io")
             self._group.mkdir(exist_ok=True)
             limit = self._version.limited.format(device=device, count=writes_per_s)
@@ -66,11 +67,11 @@ class WriteLimit:
             raise FaultError(f"the disk can't be slowed down: {error}") from error
 
     def end(self, device: str) -> None:
-        """Let them write as fast as before."""
+        """Remove the limit."""
         _tell(self._group / self._version.file, self._version.unlimited.format(device=device))
 
     def release(self) -> None:
-        """Let go of the processes, and of the group."""
+        """Move the processes to the root cgroup and delete this cgroup."""
         if self._group.exists():
             for pid in (self._group / _MEMBERS).read_text().split():
                 _tell(self._version.root / _MEMBERS, pid)
@@ -78,7 +79,7 @@ class WriteLimit:
 
 
 def _tell(file: Path, text: str) -> None:
-    """Write into a file of the kernel's; one that we would make ourselves would limit nothing."""
+    """Write to an existing cgroup file. Creating a missing file would silently limit nothing."""
     descriptor = os.open(file, os.O_WRONLY)
     try:
         os.write(descriptor, f"{text}\n".encode())

@@ -1,14 +1,13 @@
-"""One endpoint for all regions of a deployment: `python -m rucket_platform.front --help`.
+"""A TCP load balancer for all regions of a deployment: `python -m rucket_platform.front --help`.
 
-```
-arguments     what the command line says, checked
-regions       which nodes are fit, and which one is next
-watching      asks each node, again and again
-relay         two connections that are one: bytes, their ends and their breaks go through
-proxy_header  tells a node whose connection it gets
-listener      takes clients, finds a node for each, and ends in order
-```
+    arguments     parses and validates the command line
+    regions       tracks node health and selects the next node
+    watching      runs periodic health checks
+    relay         relays data, half-closes and resets between two connections
+    proxy_header  passes the client's address to a node with the PROXY protocol
+    listener      accepts clients, connects them to nodes and shuts down gracefully
 
-All regions hold the same objects and take the same signatures, so any node will do. Nothing that is
-said is read: TLS ends at the nodes, and every detail of the protocol is theirs.
+All regions replicate the same objects and accept the same signatures, so any node can serve any
+client. The load balancer does not inspect the traffic. The nodes terminate TLS and handle the whole
+protocol.
 """

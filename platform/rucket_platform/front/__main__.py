@@ -1,6 +1,7 @@
-"""`python -m rucket_platform.front`: one endpoint for all regions of a deployment.
+"""Run a TCP load balancer that provides a single endpoint for all regions of a deployment.
 
-Each connection goes, unread, to a node of the first region that is ready. TLS ends at the nodes.
+Each connection is forwarded unchanged to a node of the first region that is ready. TLS terminates
+at the nodes.
 """
 
 from __future__ import annotations
@@ -29,9 +30,9 @@ if TYPE_CHECKING:
     from rucket_platform.front.regions import Regions
 
 _PATIENCE_S = 10.0
-"""What clients have to finish in once the front is told to end."""
+"""The grace period for open connections during shutdown."""
 _SHARES_PORT = "RUCKET_FRONT_SHARES_PORT"
-"""Set by deployments to hosts, which start a second front while they restart this one."""
+"""Set by host deployments, which run a second load balancer on the port during a restart."""
 _FILES_PER_CLIENT = 2
 _OTHER_FILES = 128
 _SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
@@ -40,7 +41,7 @@ _logger = logging.getLogger("rucket_platform.front")
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """0 when it was told to end, 2 if it could not begin."""
+    """Return 0 after a requested shutdown, or 2 if the load balancer could not start."""
     logging.basicConfig(format="%(asctime)s %(message)s", stream=sys.stderr)
     _logger.setLevel(logging.INFO)
     return run_command(_parser(), arguments)
@@ -86,7 +87,7 @@ async def _open(listener: Listener, host: str, port: int) -> None:
 
 def _holder(port: int) -> str:
     try:
-        # A host has neither this nor psutil, by which it looks.
+        # This module and psutil, which it needs, are not installed on hosts.
         from rucket_platform.substrates.ports import describe_holder  # noqa: PLC0415
     except ImportError:
         return "another program"
@@ -94,10 +95,10 @@ def _holder(port: int) -> str:
 
 
 def _allow_files(count: int) -> None:
-    """Let this process have so many files and connections open.
+    """Raise the process's limit on open files to at least `count`.
 
     Raises:
-        FrontError: This machine doesn't.
+        FrontError: The hard limit is too low.
     """
     allowed, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     if allowed >= count or allowed == resource.RLIM_INFINITY:

@@ -1,4 +1,4 @@
-"""What the command line says, checked: where to listen, which regions there are."""
+"""Parses and validates the load balancer's listen address and regions."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _INTERVAL_S_MIN = 0.1
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add all options."""
+    """Add the load balancer's options to `parser`."""
     parser.add_argument(
         "--bind",
         metavar="HOST:PORT",
@@ -73,11 +73,11 @@ def regions_of(
     return_after_s: float = 0.0,
     told_clients: Sequence[str] = (),
 ) -> Regions:
-    """All regions together; the nodes of those named in `told_clients` get a PROXY header.
+    """Validate and combine the regions. Regions in `told_clients` receive PROXY protocol headers.
 
     Raises:
-        FrontError: A name or a node is there twice, a node is where the front itself listens, or a
-            name is that of no region.
+        FrontError: A region or node is listed twice, a node has the load balancer's own
+            address, or `told_clients` names an unknown region.
     """
     names = [region.name for region in given]
     if twice := next((name for name in names if names.count(name) > 1), None):

@@ -1,4 +1,4 @@
-"""Takes clients, finds a node for each, and ends in order."""
+"""Accepts clients, connects each client to a node, and shuts down gracefully."""
 
 from __future__ import annotations
 
@@ -20,17 +20,17 @@ _TELL_AGAIN_S: Final = 60.0
 _OWN_SHORTAGE: Final = frozenset(
     {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM, errno.EADDRNOTAVAIL}
 )
-"""What this machine lacks says nothing about a node."""
+"""Errors caused by local resource exhaustion, which do not count against a node's health."""
 
 _logger = logging.getLogger(__name__)
 
 
 class Listener:
-    """The port that clients know.
+    """The load balancer's listening socket.
 
     Args:
-        regions: Where they are handed to.
-        client_count_max: Further ones are reset at once, rather than kept waiting for nothing.
+        regions: The regions to route clients to.
+        client_count_max: The connection limit. Excess connections are reset instead of queued.
     """
 
     def __init__(self, regions: Regions, client_count_max: int) -> None:
@@ -44,10 +44,10 @@ class Listener:
         self._server: asyncio.Server | None = None
 
     async def open(self, host: str, port: int, *, shares_port: bool = False) -> None:
-        """Begin to take clients. With `shares_port`, a second front may listen there too.
+        """Start accepting clients. `shares_port` lets a second load balancer bind the same port.
 
         Raises:
-            OSError: Nobody can listen there.
+            OSError: The address could not be bound.
         """
         loop = asyncio.get_running_loop()
         self._server = await loop.create_server(
@@ -55,7 +55,9 @@ class Listener:
         )
 
     async def close(self, patience_s: float) -> None:
-        """Take no more clients, let those that are there finish, and break off who hasn't."""
+        """Stop accepting clients, wait up to `patience_s` for open connections, and reset the
+        rest.
+        """
         if self._server is not None:
             self._server.close()
         try:
@@ -93,7 +95,7 @@ class Listener:
             self._is_empty.set()
 
     async def _hand_over(self, client: Side, ends: Ends) -> None:
-        """Join a client with the first node that takes the connection."""
+        """Connect a client to the first node that accepts the connection."""
         for node in self._regions.candidates():
             if (server := await self._connect(node, ends)) is not None:
                 client.join(server)

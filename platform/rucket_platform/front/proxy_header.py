@@ -1,4 +1,4 @@
-"""The header that tells a node whose connection it gets, since it would see only the front.
+"""Builds the PROXY protocol header that passes a client's address to a node.
 
 Source: HAProxy's "The PROXY protocol", §2.2 (version 2).
 """
@@ -15,7 +15,7 @@ _TCP_BY_VERSION: Final = {4: 0x11, 6: 0x21}
 
 
 def proxy_header(client: tuple[str, int], front: tuple[str, int]) -> bytes:
-    """What goes before the first byte of a client, from host and port of its connection's ends."""
+    """Return the header for a connection from `client` to the load balancer at `front`."""
     source, destination = ip_address(client[0]), ip_address(front[0])
     ends = source.packed + destination.packed + struct.pack("!HH", client[1], front[1])
     kind = struct.pack("!BBH", _VERSION_AND_COMMAND, _TCP_BY_VERSION[source.version], len(ends))

@@ -1,4 +1,4 @@
-"""Which nodes are fit to serve, and which one the next client goes to."""
+"""Tracks the health of nodes and selects the node for each new client."""
 
 from __future__ import annotations
 
@@ -15,19 +15,19 @@ if TYPE_CHECKING:
     from rucket_platform.front.relay import Side
 
 _CHECKS_TO_TURN = 2
-"""In a row, before a node is taken for what they say: a single one may be chance."""
+"""The consecutive check results needed to change a node's state. A single result may be noise."""
 
 _logger = logging.getLogger(__name__)
 
 
 @dataclass(slots=True, eq=False)
 class Node:
-    """One server of a region.
+    """A backend server in a region.
 
     Attributes:
-        endpoint: Its URL, where it is asked whether it is ready.
-        last_turn: When it was given the last one; greater is later.
-        is_told_clients: Whether each connection begins with a header that names its client.
+        endpoint: The URL that health checks are sent to.
+        last_turn: The sequence number of the node's most recent connection.
+        is_told_clients: Whether each connection starts with a PROXY protocol header.
     """
 
     endpoint: str
@@ -37,11 +37,11 @@ class Node:
     last_turn: int = 0
     is_fit: bool = False
     is_told_clients: bool = False
-    # Nothing speaks for the state that a node begins with: the first check decides.
+    # The initial state is only a guess, so the first check alone can change it.
     _contradictions: int = _CHECKS_TO_TURN - 1
 
     def note(self, *, is_ready: bool) -> None:
-        """Take in what a check has found."""
+        """Record the result of a health check."""
         if is_ready == self.is_fit:
             self._contradictions = 0
             return
@@ -51,18 +51,19 @@ class Node:
             self._contradictions = 0
 
     def refuse(self) -> None:
-        """Take in that nobody listens there: no second opinion is needed."""
+        """Mark the node unhealthy immediately, because it refused a connection."""
         self.is_fit = False
         self._contradictions = 0
 
 
 @dataclass(slots=True, eq=False)
 class Region:
-    """Nodes that are equally near.
+    """A group of nodes with the same priority.
 
     Attributes:
-        was_up: What was last told of it; None before anything was.
-        back_s: When it came back; never, if it hasn't been gone.
+        was_up: The last state that was logged, or None before the first.
+        back_s: The time of the region's last recovery. Negative infinity if it has never been
+            down.
     """
 
     name: str
@@ -72,18 +73,18 @@ class Region:
 
     @property
     def is_up(self) -> bool:
-        """Whether any node is fit."""
+        """Whether any node is healthy."""
         return any(node.is_fit for node in self.nodes)
 
 
 @dataclass(slots=True)
 class Regions:
-    """All of a deployment, the nearest first.
+    """All regions of a deployment, nearest first.
 
     Attributes:
-        return_after_s: How long a region has to be back until it is preferred to farther ones: it
-            may still lack what was written there meanwhile.
-        now_s: The time, by any clock that is never set.
+        return_after_s: How long a recovered region must stay up before it is preferred again.
+            Until then, it may lack writes that other regions accepted during its outage.
+        now_s: A monotonic clock.
     """
 
     regions: Sequence[Region]
@@ -93,15 +94,15 @@ class Regions:
 
     @property
     def nodes(self) -> tuple[Node, ...]:
-        """Of all regions."""
+        """The nodes of all regions."""
         return tuple(node for region in self.regions for node in region.nodes)
 
     def candidates(self) -> list[Node]:
-        """Where the next client may go, the best one first: to the first region with a fit node
-        that isn't just back, and there to the node with the fewest clients.
+        """Return the nodes in order of preference for the next client.
 
-        Those that aren't fit come last: if nobody is, what a node says itself is worth more to a
-        client than a connection that breaks.
+        Healthy nodes come first, ordered by region and then by connection count. Regions that have
+        only just recovered rank behind the other healthy regions. Unhealthy nodes are a last
+        resort, because an error response is more useful to a client than a broken connection.
         """
         long_ago_s = self.now_s() - self.return_after_s
         ranks = {
@@ -118,12 +119,12 @@ class Regions:
         return sorted(ranks, key=ranks.__getitem__)
 
     def take(self, node: Node, connection: Side) -> None:
-        """Count a connection to a node before it is there: many clients may come at once."""
+        """Count a connection before it is established, so that bursts are spread over the nodes."""
         node.connections.add(connection)
         node.last_turn = next(self._turns)
 
     def tell_changes(self) -> None:
-        """Log which regions have come or gone since the last time."""
+        """Log the regions whose state has changed since the last call."""
         for region in self.regions:
             if region.is_up != region.was_up:
                 if region.is_up and region.was_up is False:

@@ -1,4 +1,4 @@
-"""Two connections that are one: what comes in at one side goes out at the other one."""
+"""Relays data in both directions between two TCP connections."""
 
 from __future__ import annotations
 
@@ -11,31 +11,31 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 Ends = tuple[tuple[str, int], tuple[str, int]]
-"""Host and port of whoever is there, and our own."""
+"""The remote and the local address of a connection."""
 
 _UNSENT_BYTES_MAX: Final = 256 * 1024
-"""Kept for a side that reads slowly, besides what came in at once; then the other one waits."""
+"""The write buffer limit. Above it, reading from the opposite connection is paused."""
 
 _KEEPALIVE: Final = {
     socket.TCP_KEEPIDLE: 30,
     socket.TCP_KEEPINTVL: 10,
     socket.TCP_KEEPCNT: 3,
 }
-"""A machine that has vanished ends its connections in a minute; one that is silent keeps them."""
+"""TCP keepalive settings that detect a dead peer within a minute and keep idle connections open."""
 
 _RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
 
 
 class Side(asyncio.Protocol):
-    """One of two connections.
+    """One of the two connections of a relay.
 
     Args:
-        on_made: Is called with this side as soon as it is connected.
-        on_lost: Is called when it is no more.
+        on_made: Called with this side as soon as it is connected.
+        on_lost: Called when the connection has closed.
 
     Attributes:
-        has_ended: Whether it says no more. It may still listen.
-        heard_s: When it has last said something, or was made, by the event loop's clock.
+        has_ended: Whether the peer has sent EOF. The peer may still be reading.
+        heard_s: The event loop time of the last received data, or of this object's creation.
     """
 
     def __init__(self, on_made: Callable[[Side], None] | None, on_lost: Callable[[], None]) -> None:
@@ -49,11 +49,12 @@ class Side(asyncio.Protocol):
         self._early: list[bytes] = []
         self._is_lost = False
 
-    # --- what the event loop calls
+    # --- Event loop callbacks
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """It is connected."""
-        self._transport = cast("asyncio.Transport", transport)  # uvloop's are no subclasses
+        """Configure the socket and call `on_made`."""
+        # uvloop transports are not subclasses.
+        self._transport = cast("asyncio.Transport", transport)
         self._transport.set_write_buffer_limits(high=_UNSENT_BYTES_MAX)
         self._set(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         for option, value in _KEEPALIVE.items():
@@ -62,7 +63,7 @@ class Side(asyncio.Protocol):
             self._on_made(self)
 
     def data_received(self, data: bytes) -> None:
-        """Pass it on, or keep it until there is somebody to pass it on to."""
+        """Forward the data, or buffer it until the other side is connected."""
         self.heard_s = self._loop.time()
         if self._other is not None:
             self._other.send(data)
@@ -71,34 +72,36 @@ class Side(asyncio.Protocol):
             self.pause()
 
     def eof_received(self) -> bool:
-        """Pass it on."""
+        """Forward the EOF to the other side."""
         self.has_ended = True
         if self._other is not None:
             self._other.finish()
-        return True  # it stays open: an answer may still be on its way to it
+        return True  # Keep the connection open, because a response may still be on its way.
 
     def pause_writing(self) -> None:
-        """Let the other side wait until this one has read more."""
+        """Pause reading from the other side until this side's write buffer drains."""
         if self._other is not None:
             self._other.pause()
 
     def resume_writing(self) -> None:
-        """Let the other side go on."""
+        """Resume reading from the other side."""
         if self._other is not None:
             self._other.resume()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Break the other side off as well: an answer that was cut must not look whole."""
+        """Reset the other side after an unclean close, so a truncated response cannot look
+        complete.
+        """
         del exc
         self._is_lost = True
         if self._other is not None and not (self.has_ended and self._other.has_ended):
             self._other.reset()
         self._on_lost()
 
-    # --- what the other side and the listener call
+    # --- Methods for the other side and the listener
 
     def join(self, other: Side) -> None:
-        """Let the other side hear what this one says, and has said already. Both have to."""
+        """Forward buffered and future data to `other`. Must be called on both sides."""
         self._other = other
         if self._is_lost:
             other.reset()
@@ -111,16 +114,16 @@ class Side(asyncio.Protocol):
         self.resume()
 
     def ends(self) -> Ends | None:
-        """Its ends; None if it broke before they were known."""
+        """Return the remote and local addresses, or None if the connection has already failed."""
         peer, own = map(self._transport.get_extra_info, ("peername", "sockname"))
         return (peer[:2], own[:2]) if peer and own else None
 
     def send(self, data: bytes) -> None:
-        """Say something to this side."""
+        """Write data to this side's peer."""
         self._transport.write(data)
 
     def finish(self) -> None:
-        """Say that nothing more comes; if that was the last word of both, the connection ends."""
+        """Send EOF to this side's peer. Close both connections if both directions have ended."""
         if not self._is_lost:
             self._transport.write_eof()
         if self.has_ended and self._other is not None:
@@ -128,21 +131,21 @@ class Side(asyncio.Protocol):
             self._other.close()
 
     def close(self) -> None:
-        """End it when all is sent."""
+        """Close the connection after flushing its write buffer."""
         self._transport.close()
 
     def reset(self) -> None:
-        """Break it off, so that whoever is there knows that it was no regular end."""
+        """Abort the connection with a TCP reset, so that the peer sees an error."""
         if not self._is_lost:
             self._set(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
             self._transport.abort()
 
     def pause(self) -> None:
-        """Hear no more for now."""
+        """Pause reading."""
         self._transport.pause_reading()
 
     def resume(self) -> None:
-        """Hear again."""
+        """Resume reading."""
         if not self.has_ended and not self._is_lost:
             self._transport.resume_reading()
 

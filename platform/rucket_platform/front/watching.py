@@ -1,4 +1,4 @@
-"""Asks each node, again and again, whether it is ready."""
+"""Periodically checks the readiness of every node."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ _SILENCE_S = 10.0
 
 
 class Watch:
-    """The checks of all nodes. None waits for another one's answer.
+    """Runs an independent health check loop for each node.
 
     Args:
-        regions: Whose nodes are asked.
-        interval_s: Between two checks of a node.
-        silence_s: How long a node may answer no check until those of its connections are reset that
-            have been silent as long: a machine that has vanished ends none by itself, and clients
-            would wait for it.
+        regions: The regions whose nodes are checked.
+        interval_s: The time between two checks of a node.
+        silence_s: If a node has been unreachable for this long, its connections that have been
+            idle for as long are reset. A dead machine does not close its connections, so
+            clients would otherwise hang.
     """
 
     def __init__(self, regions: Regions, interval_s: float, silence_s: float = _SILENCE_S) -> None:
@@ -33,12 +33,12 @@ class Watch:
         self._threads = ThreadPoolExecutor(len(regions.nodes), thread_name_prefix="front-check")
 
     async def look(self) -> None:
-        """Ask all once, so that the first client already goes to the right region."""
+        """Check all nodes once, so that the first client is already routed to the right region."""
         await asyncio.gather(*(self._ask(node) for node in self._regions.nodes))
         self._regions.tell_changes()
 
     async def run(self) -> None:
-        """Ask until it is cancelled."""
+        """Run the checks until cancelled."""
         try:
             async with asyncio.TaskGroup() as tasks:
                 for node in self._regions.nodes:

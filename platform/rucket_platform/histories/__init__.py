@@ -1,10 +1,8 @@
-"""What clients did and saw, and what it proves.
+"""Records client operations and checks them for consistency and availability.
 
-```
-history           operations with the moments between which they took effect
-linearizability   one key as one object that changes at moments
-listing           listings against what must, and what can't, have been there
-versions          versions against the writes that made them
-availability      how much was answered, and how soon again after a fault
-```
+history           operations with their start and end times
+linearizability   checks that each key behaves like an atomic register
+listing           checks listings against the keys that must or cannot have existed
+versions          checks object versions against the writes that created them
+availability      computes success rates and recovery times
 """

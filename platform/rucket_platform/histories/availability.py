@@ -1,4 +1,4 @@
-"""How much of what was asked was answered, and how soon again after a fault."""
+"""Computes the success rate of requests and the recovery time after a fault."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
-    """One request, whatever it was for.
+    """The timing and outcome of a request of any type.
 
     Attributes:
-        error: What the client was told or met; empty for success, and for refusals that are
-            right (a condition that doesn't hold, a key that isn't there).
-        retry_count: How often the client has sent it again by itself.
+        error: The error code or exception name. Empty for a success or an expected rejection,
+            such as a failed precondition or a missing key.
+        retry_count: The number of automatic retries by the client.
     """
 
     name: str
@@ -33,7 +33,7 @@ class Attempt:
 
 
 def success_share(attempts: Sequence[Attempt], start_s: float, end_s: float) -> float:
-    """The share of attempts begun in [start_s, end_s) that succeeded; NaN if there were none."""
+    """Return the success rate of attempts started in [start_s, end_s), or NaN if there are none."""
     chosen = [attempt for attempt in attempts if start_s <= attempt.started_s < end_s]
     if not chosen:
         return math.nan
@@ -41,8 +41,10 @@ def success_share(attempts: Sequence[Attempt], start_s: float, end_s: float) -> 
 
 
 def recovery_s(attempts: Sequence[Attempt], healed_s: float) -> float:
-    """From the end of a fault until success comes back to stay: the end of the last attempt that
-    failed after `healed_s`, infinite if none succeeded after it.
+    """Return the time from `healed_s` until requests succeed consistently.
+
+    Recovery ends with the last failed attempt, or with the first success if nothing failed. The
+    result is infinite if the final attempt failed or no attempt followed.
     """
     later = sorted(
         (attempt for attempt in attempts if attempt.ended_s >= healed_s),
@@ -56,7 +58,7 @@ def recovery_s(attempts: Sequence[Attempt], healed_s: float) -> float:
 
 
 def percentile(values: Sequence[float], share: float) -> float | None:
-    """The smallest value that `share` of all don't exceed; None of nothing."""
+    """Return the smallest value that `share` of all values do not exceed, or None if empty."""
     if not values:
         return None
     ordered = sorted(values)

@@ -1,4 +1,4 @@
-"""What clients did and saw, each operation with the moments between which it took effect."""
+"""A history of client operations, each with the time interval in which it took effect."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 
 class Kind(enum.Enum):
-    """What an operation does to the value of a key."""
+    """The effect of an operation on the value of a key."""
 
     WRITE = "write"
     CREATE = "create if absent"
@@ -18,7 +18,7 @@ class Kind(enum.Enum):
 
 
 class Answer(enum.Enum):
-    """How an operation ended, as its client knows."""
+    """The outcome of an operation as observed by its client."""
 
     DONE = "done"
     REFUSED = "refused"
@@ -27,14 +27,15 @@ class Answer(enum.Enum):
 
 @dataclass(slots=True)
 class Operation:
-    """One operation on one key.
+    """A single operation on a key.
 
     Attributes:
-        values: of a write, create or replace, the one that it writes; of a read, those it may
-            have seen; None stands for no object.
-        started_s: when its client sent it.
-        ended_s: when its client had the answer; never, where the answer is unknown.
-        expected: of a replace, the value that it takes the place of, which somebody has read.
+        values: The value that a write, create or replace stores, or the values that a read may
+            have returned. None means that the object does not exist.
+        started_s: The time at which the client sent the request.
+        ended_s: The time at which the client received the response. Infinite if the outcome is
+            unknown.
+        expected: For a replace, the previously read value that must still be current.
     """
 
     client: str
@@ -47,7 +48,7 @@ class Operation:
     expected: str | None = None
 
     def __str__(self) -> str:
-        """One line for people."""
+        """Format the operation as a human-readable line."""
         expected = "" if self.expected is None else f"{self.expected} by "
         return (
             f"{self.started_s:.6f}..{self.ended_s:.6f} {self.client} {self.kind.value} {self.key} "
@@ -64,13 +65,13 @@ class History:
     def start(
         self, client: str, key: str, kind: Kind, value: str | None, now_s: float
     ) -> Operation:
-        """Notes an operation that is being sent."""
+        """Records an operation that is about to be sent."""
         operation = Operation(client, key, kind, (value,), now_s)
         self.operations.append(operation)
         return operation
 
     def forget(self, operation: Operation) -> None:
-        """Takes an operation out that never reached a server."""
+        """Removes an operation that never reached a server."""
         self.operations.remove(operation)
 
     def read(
@@ -81,13 +82,13 @@ class History:
         started_s: float,
         ended_s: float,
     ) -> None:
-        """Notes what was seen at some moment between two."""
+        """Records a completed read that took effect between `started_s` and `ended_s`."""
         self.operations.append(
             Operation(client, key, Kind.READ, values, started_s, ended_s, Answer.DONE)
         )
 
     def by_key(self) -> dict[str, list[Operation]]:
-        """The operations on each key."""
+        """Returns the operations grouped by key."""
         keys: dict[str, list[Operation]] = {}
         for operation in self.operations:
             keys.setdefault(operation.key, []).append(operation)

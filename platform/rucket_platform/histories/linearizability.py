@@ -1,11 +1,13 @@
-"""Whether a history of one key could have come from one object that changes at moments.
+"""Checks whether the history of a key is linearizable.
 
-Every answered operation takes effect at some moment between its start and its end; one without an
-answer, at any moment after its start, or never. Crashes change nothing about that: what was
-acknowledged or read stays true, and nothing comes back that was never there.
+A completed operation takes effect at some instant between its start and its end. An operation with
+an unknown outcome takes effect at any instant after its start, or never. These rules also hold
+across crashes: acknowledged or observed values persist, and unwritten values never appear.
 
-Going through starts and ends in time order, `check_key` keeps every *configuration* that explains
-what has been seen: the value now, and which of the operations under way have taken effect.
+`check_key` processes the starts and ends in time order and tracks every *configuration* that is
+consistent with the history so far. A configuration is the current value and the set of pending
+operations that have taken effect.
+
 Source: Lowe, "Testing for linearizability" (2017), just-in-time linearization.
 """
 
@@ -35,21 +37,22 @@ class ConsistencyError(Exception):
 
 
 class HistoryTooWideError(Exception):
-    """Too many operations without an answer to decide."""
+    """The history has too many unresolved operations to be checked."""
 
 
 def check_key(key: str, operations: Sequence[Operation]) -> None:
-    """Checks the operations on one key, which doesn't exist at first.
+    """Checks the operations on a key that initially does not exist.
 
     Raises:
-        ConsistencyError: they aren't linearizable.
+        ConsistencyError: The operations are not linearizable.
     """
     search = _Search(operations)
     events = []
     for number, operation in enumerate(operations):
         events.append((operation.started_s, 1, number))
         if operation.answer is not Answer.UNKNOWN:
-            # Of equal moments, a start comes first: the operations may have overlapped.
+            # At equal timestamps, starts sort before ends, because the operations may have
+            # overlapped.
             events.append((operation.ended_s, 2, number))
     for _, what, number in sorted(events):
         if what == 1:
@@ -59,14 +62,16 @@ def check_key(key: str, operations: Sequence[Operation]) -> None:
 
 
 class _Search:
-    """The configurations that explain what has been seen so far.
+    """Tracks the configurations that are consistent with the history so far.
 
-    Of each it is known: the value, which answered operations under way have taken effect, and
-    which of those that never were answered. The latter may take effect at any later moment or
-    never, so a configuration that has used fewer of them can do all that one with more can: only
-    the smallest sets are kept. And of those that would do the same, the oldest is used first:
-    which one it was makes no difference. Without both, a server that is down for a second leaves
-    more configurations than can be looked at.
+    A configuration consists of the value, the pending completed operations that have taken effect,
+    and the operations with unknown outcomes that have taken effect.
+
+    Two rules prune the search. Without them, a one-second outage would create too many
+    configurations. First, an operation with an unknown outcome can take effect later or never, so a
+    configuration that has used fewer such operations subsumes a configuration that has used more.
+    Only the minimal sets are kept. Second, equivalent operations are interchangeable, so the oldest
+    is always used first.
     """
 
     def __init__(self, operations: Sequence[Operation]) -> None:
@@ -79,7 +84,7 @@ class _Search:
         }
 
     def start(self, number: int) -> None:
-        """From now on the operation may take effect."""
+        """Marks an operation as started, which allows it to take effect."""
         operation = self._operations[number]
         if operation.answer is Answer.UNKNOWN:
             alike = (operation.kind, operation.expected, self._values[number])
@@ -88,10 +93,10 @@ class _Search:
             self._answered[number] = None
 
     def end(self, wanted: int) -> bool:
-        """By now the operation has taken effect; False where nothing explains that.
+        """Requires an operation to have taken effect. Returns False if no configuration remains.
 
         Raises:
-            HistoryTooWideError: there are too many configurations.
+            HistoryTooWideError: There are too many configurations.
         """
         found: dict[tuple[str | None, frozenset[int]], list[frozenset[int]]] = {}
         seen = {state: list(used) for state, used in self._known.items()}
@@ -119,7 +124,7 @@ class _Search:
     def _steps(
         self, value: str | None, effective: frozenset[int], used: frozenset[int]
     ) -> Iterator[tuple[int, str | None]]:
-        """Each operation that can take effect now, with the value after it."""
+        """Yields each operation that can take effect next, with the resulting value."""
         candidates = [number for number in self._answered if number not in effective]
         for alike in self._unanswered.values():
             unused = next((number for number in alike if number not in used), None)
@@ -135,7 +140,7 @@ def _keep_smallest(
     state: tuple[str | None, frozenset[int]],
     used: frozenset[int],
 ) -> bool:
-    """Adds a configuration unless one that used no more is known; says whether it was added."""
+    """Adds a configuration unless a known configuration subsumes it. Returns True if added."""
     sets = known.setdefault(state, [])
     if any(smaller <= used for smaller in sets):
         return False
@@ -147,7 +152,7 @@ def _keep_smallest(
 def _effects(
     operation: Operation, values: tuple[str | None, ...], now: str | None
 ) -> tuple[str | None, ...]:
-    """The value after `operation` takes effect on `now`; nothing where it can't."""
+    """Returns the possible values after applying `operation` to `now`. Empty if it cannot apply."""
     match operation.kind:
         case Kind.READ:
             return (now,) if now in values else ()
@@ -166,8 +171,9 @@ def _effects(
 
 
 def _without_unseen(operations: Sequence[Operation]) -> list[tuple[str | None, ...]]:
-    """The operations' values; all those that no read mentions are the same one, which keeps the
-    configurations few.
+    """Returns the operations' values, merging all values that were never read.
+
+    Merging reduces the number of configurations.
     """
     seen = {
         value

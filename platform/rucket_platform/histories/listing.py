@@ -1,7 +1,8 @@
-"""Whether a listing agrees with the history of the keys it covers.
+"""Checks listings against the histories of the keys that they cover.
 
-Not linearizability of the whole listing, which no S3 store promises over pages; but a key that was
-there all the while has to be in it, and one that wasn't there at any moment must not be.
+No S3 store guarantees that a paginated listing is linearizable, so the check is weaker. A key that
+existed throughout the listing must appear, and a key that did not exist at any point during the
+listing must not appear.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """All keys under the workload's prefix, as one client got them page by page."""
+    """The keys under the workload's prefix that a client received from a paginated listing."""
 
     client: str
     keys: frozenset[str]
@@ -30,11 +31,11 @@ class Listing:
 def listing_problems(
     listings: Iterable[Listing], operations: Mapping[str, Sequence[Operation]]
 ) -> list[str]:
-    """What is wrong with `listings`, a line each.
+    """Return a line for each violation in `listings`.
 
     Args:
-        listings: Each covers all keys of `operations`.
-        operations: By key; no key is there at first.
+        listings: Listings that each cover all keys in `operations`.
+        operations: The operations by key. No key exists initially.
     """
     problems = []
     for listing in listings:
@@ -60,7 +61,7 @@ def _writes(operation: Operation) -> bool:
 
 
 def _was_there_throughout(history: Sequence[Operation], listing: Listing) -> bool:
-    """Whether a write had taken effect before, and no delete could have, from then to its end."""
+    """Return whether the key was written before the listing and cannot have been deleted since."""
     written_s = [
         operation.started_s
         for operation in history
@@ -81,7 +82,7 @@ def _was_there_throughout(history: Sequence[Operation], listing: Listing) -> boo
 
 
 def _may_have_been_there(history: Sequence[Operation], listing: Listing) -> bool:
-    """Whether some write could be in effect at some moment of the listing."""
+    """Return whether any write could have been in effect during the listing."""
     return any(
         _writes(operation)
         and operation.started_s <= listing.ended_s

@@ -1,6 +1,6 @@
-"""Versions of keys: each keeps what was written, and their order is the order of the writes.
+"""Checks that object versions keep their content and are ordered like their writes.
 
-For buckets that keep versions, where deletes hide keys and take no version away.
+The checks assume a versioned bucket in which deletes only add delete markers.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class VersionWrite:
-    """An acknowledged write, and the version that it made."""
+    """An acknowledged write and the version that it created."""
 
     key: str
     version_id: str
@@ -26,11 +26,12 @@ class VersionWrite:
 
 @dataclass(frozen=True, slots=True)
 class VersionRead:
-    """A version that was read.
+    """A read of an object version.
 
     Attributes:
-        write_id: Whose body it showed; None if there was no such version.
-        was_named: Whether it was asked for by its id; else it was shown as the newest.
+        write_id: The write whose body was returned, or None if the version did not exist.
+        was_named: True if the version was requested by ID, or False if it was returned as the
+            current version.
     """
 
     client: str
@@ -44,11 +45,10 @@ class VersionRead:
 
 @dataclass(slots=True)
 class Versions:
-    """What was seen of versions.
+    """The recorded writes, reads and final listing of versions.
 
     Attributes:
-        listed: At the end, the ids of each key's versions, the newest first; delete markers
-            aren't versions.
+        listed: The version IDs of each key at the end, newest first, excluding delete markers.
     """
 
     writes: list[VersionWrite] = field(default_factory=list)
@@ -57,7 +57,7 @@ class Versions:
 
 
 def version_problems(versions: Versions) -> list[str]:
-    """What is wrong, a line each."""
+    """Return a line for each violation."""
     problems = [
         *(
             f"the write {write.write_id} of {write.key} was given no version id"
@@ -93,10 +93,10 @@ def version_problems(versions: Versions) -> list[str]:
 
 
 def _changed(versions: Versions) -> Iterator[str]:
-    """Versions that show something else than what was written, or nothing."""
+    """Report versions that were missing or returned different content than was written."""
     written = {(write.key, write.version_id): write.write_id for write in versions.writes}
     for read in versions.reads:
-        # What a write without an answer has made is known from whoever reads it first.
+        # For an unacknowledged write, the first read defines the expected content.
         expected = written.setdefault((read.key, read.version_id), read.write_id or "")
         if read.write_id is None:
             yield f"{read.client} finds no version {read.version_id} of {read.key} ({expected})"
@@ -108,7 +108,7 @@ def _changed(versions: Versions) -> Iterator[str]:
 
 
 def _out_of_order(writes: Sequence[VersionWrite]) -> Iterator[str]:
-    """Writes, as they are listed, of which one had ended before an allegedly older one began."""
+    """Report versions that are listed as newer than a write that started after they ended."""
     newer: VersionWrite | None = None
     for write in writes:
         if newer is not None and newer.ended_s < write.started_s:
@@ -121,7 +121,7 @@ def _out_of_order(writes: Sequence[VersionWrite]) -> Iterator[str]:
 
 
 def _gone_back(reads: Sequence[tuple[VersionRead, int]]) -> Iterator[str]:
-    """Reads that show an older version than a read that had ended before they began."""
+    """Report reads that returned an older version than an earlier, completed read."""
     by_end = sorted(reads, key=lambda item: item[0].ended_s)
     newest: float = math.inf
     ended = 0

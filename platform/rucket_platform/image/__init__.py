@@ -1,1 +1,1 @@
-"""Builds the container image. Wheels are installed here, outside; the engine only copies."""
+"""Builds the container image. Wheels are installed on this machine and copied into the image."""

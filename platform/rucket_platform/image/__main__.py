@@ -27,7 +27,7 @@ _MEBIBYTE = 1024 * 1024
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Build; 1 if that failed."""
+    """Build the image. Returns 1 if the build fails."""
     options = _parser().parse_args(arguments)
     try:
         image = _build(options)

@@ -1,4 +1,4 @@
-"""Has the engine build the image from a folder that was laid out."""
+"""Builds the image from a prepared build context, using the container engine."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ _LAST_LINES = 10
 
 @dataclass(frozen=True, slots=True)
 class ImagePlan:
-    """What to build.
+    """The parameters of an image build.
 
     Attributes:
-        tag: The image's name, as in `rucket:0.1.0`.
-        base: The image below it: Debian's or the official slim Python, of `PYTHON_VERSION`.
-        architecture: As the engine calls it.
-        arguments: Further build arguments of the Dockerfile.
+        tag: The image name, such as `rucket:0.1.0`.
+        base: The base image: Debian or the official slim Python image, with `PYTHON_VERSION`.
+        architecture: The architecture name that the engine uses.
+        arguments: Additional build arguments for the Dockerfile.
     """
 
     context: Path
@@ -38,7 +38,7 @@ class ImagePlan:
 
 @dataclass(frozen=True, slots=True)
 class BuiltImage:
-    """What was built; sizes are of the unpacked files."""
+    """A built image. The sizes are uncompressed."""
 
     tag: str
     id: str
@@ -50,7 +50,7 @@ def build(client: DockerClient, plan: ImagePlan, say: Callable[[str], None]) -> 
     """Build the image.
 
     Raises:
-        ImageError: The engine refused; carries its last words.
+        ImageError: The build failed. The message includes the end of the engine's output.
     """
     try:
         answer = client.api.build(

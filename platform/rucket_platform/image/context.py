@@ -1,13 +1,12 @@
-"""Lays out the folder that the engine copies from: dependencies, Rucket, and the image's own files.
+"""Prepares the image's build context: dependencies, Rucket and the image's own files.
 
-```
-<directory>/
-├── Dockerfile, rucket, rucket.toml     from platform/image
-├── site/     the dependencies of platform/locks/server.txt, as wheels for the image's Python
-├── app/      rucket/ · rucket-<version>.dist-info/ · healthcheck.py
-└── data/     empty: what a new volume starts with
-```
-Everything is compiled here: the image runs read-only and couldn't keep what it compiles.
+    <directory>/
+    ├── Dockerfile, rucket, rucket.toml     from platform/image
+    ├── site/     the dependencies of platform/locks/server.txt, as wheels for the image's Python
+    ├── app/      rucket/ · rucket-<version>.dist-info/ · healthcheck.py
+    └── data/     empty, the initial content of a new volume
+
+All bytecode is compiled here, because the image runs read-only and cannot cache bytecode.
 """
 
 from __future__ import annotations
@@ -31,10 +30,10 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 PYTHON_VERSION = (3, 11)
-"""Of the base image: its first two numbers say which wheels and which bytecode fit."""
+"""The base image's Python version, which determines the compatible wheels and bytecode."""
 
 ARCHITECTURES = {"amd64": "x86_64", "arm64": "aarch64"}
-"""The engine's word for each machine, and that of wheels."""
+"""Maps the engine's architecture names to the names in wheel tags."""
 
 _OWN_FILES = ("Dockerfile", "rucket", "rucket.toml")
 _STAMP = "site.sha256"
@@ -43,12 +42,12 @@ _PLACE = "/opt/rucket"
 
 @dataclass(frozen=True, slots=True)
 class ContextPlan:
-    """What the folder is made of.
+    """The parameters of a build context.
 
     Attributes:
-        directory: Where to lay it out; made if it isn't there.
+        directory: The context directory. It is created if necessary.
         architecture: A key of `ARCHITECTURES`.
-        python_version: Of the base image.
+        python_version: The Python version of the base image.
     """
 
     directory: Path
@@ -57,12 +56,12 @@ class ContextPlan:
 
 
 def lay_out(plan: ContextPlan, say: Callable[[str], None]) -> str:
-    """Make the folder; return Rucket's version.
+    """Prepare the build context and return Rucket's version.
 
-    Dependencies that are there already, for the same lock and machine, are kept.
+    Installed dependencies are reused if the lock file and the architecture are unchanged.
 
     Raises:
-        ImageError: Something can't be installed; carries the installer's last words.
+        ImageError: An installation failed. The message includes the end of pip's output.
     """
     plan.directory.mkdir(parents=True, exist_ok=True)
     source = resource("image")

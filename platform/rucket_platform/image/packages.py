@@ -1,6 +1,6 @@
-"""Installs Rucket and its locked dependencies into folders, for a Python that may be another one.
+"""Installs Rucket and its locked dependencies into directories for a target Python version.
 
-What runs from such a folder needs neither pip nor a network.
+Running from these directories requires neither pip nor network access.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from rucket_platform.errors import ImageError
 from rucket_platform.resources import product_version, resource
 from rucket_platform.tools.build_process import run_build
 
-# What old and new systems' C libraries can load: Debian 12 has glibc 2.36.
+# Platform tags that work with both old and new C libraries. Debian 12 has glibc 2.36.
 _PLATFORM_TAGS = ("manylinux_2_28", "manylinux_2_17", "manylinux2014")
-# Sources of compiled modules, type stubs, the packages' own tests: the server reads none of it.
+# The server does not need type stubs or the sources of compiled modules.
 _NOT_NEEDED = ("*.pyi", "*.pyx", "*.pxd", "*.c", "*.h")
 _PIP_TIMEOUT_S = 600
 _METADATA = """Metadata-Version: 2.4
@@ -32,15 +32,15 @@ License-File: LICENSE
 def install_dependencies(
     lock: Path, site: Path, machine: str, python_version: tuple[int, int]
 ) -> None:
-    """Install what `lock` names into `site`, in place of what is there.
+    """Install the packages in `lock` into `site`, replacing its contents.
 
     Args:
-        lock: Requirements with their hashes.
-        machine: As wheels call it, such as `x86_64`.
-        python_version: Which wheels fit.
+        lock: A requirements file with hashes.
+        machine: The architecture name in wheel tags, such as `x86_64`.
+        python_version: The Python version that the wheels must support.
 
     Raises:
-        ImageError: Something can't be installed; carries the installer's last words.
+        ImageError: The installation failed. The message includes the end of pip's output.
     """
     remove(site)
     version = f"{python_version[0]}{python_version[1]}"
@@ -49,7 +49,7 @@ def install_dependencies(
         "--no-compile",
         "--require-hashes",
         "--only-binary=:all:",
-        "--no-binary=pysyncobj",  # pure Python, published as source alone
+        "--no-binary=pysyncobj",  # Pure Python, but published only as source.
         "--implementation=cp",
         f"--python-version={version}",
         f"--abi=cp{version}",
@@ -115,19 +115,20 @@ def make_public(top: Path) -> None:
 
 
 def compile_folder(folder: Path, python_version: tuple[int, int], destination: str) -> None:
-    """Write the bytecode beside the modules.
+    """Compile the modules in `folder` to bytecode.
 
     Args:
-        folder: Where they are.
-        python_version: Who will read it; that of another Python isn't written.
-        destination: Where the folder will lie.
+        folder: The directory that contains the modules.
+        python_version: The target Python version. Nothing is compiled if it differs from the
+            running version.
+        destination: The path at which the directory will be installed.
 
     Raises:
-        ImageError: A module can't be compiled.
+        ImageError: A module could not be compiled.
     """
     if sys.version_info[:2] != python_version:
         return
-    # Never compared with the sources' times, which copying doesn't have to keep.
+    # Use unchecked hashes, because copying may not preserve the sources' modification times.
     command = [sys.executable, "-m", "compileall", "-q", "-j", "0"]
     options = ["--invalidation-mode", "unchecked-hash", "-s", str(folder), "-p", destination]
     done = subprocess.run(
@@ -142,7 +143,7 @@ def compile_folder(folder: Path, python_version: tuple[int, int], destination: s
 
 
 def remove(folder: Path) -> None:
-    """Remove a folder, if it is there."""
+    """Delete a directory if it exists."""
     if folder.exists():
         shutil.rmtree(folder)
 

@@ -1,10 +1,8 @@
-"""Reports that a person likes to read and a pipeline can gate on.
+"""Test reports, as HTML for people and as JUnit XML for CI pipelines.
 
-```
-content   what a report says: values, no markup
-charts    a chart as a Plotly figure; the only module that knows Plotly
-page      one self-contained HTML file; the only module that knows Jinja
-junit     the same verdicts as JUnit XML
-folder    a report's files, in place all at once or not at all
-```
+content   the data model of a report, without markup
+charts    renders charts (the only module that uses Plotly)
+page      renders a self-contained HTML file (the only module that uses Jinja)
+junit     renders the verdicts as JUnit XML
+folder    replaces a report directory atomically
 """

@@ -1,4 +1,4 @@
-"""A chart as Plotly draws it: the reader can zoom, and read values off."""
+"""Renders interactive charts with Plotly."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ if TYPE_CHECKING:
 
     from rucket_platform.reports.content import Band, Chart, Series
 
-# Colours that can be told apart with any kind of colour vision, on white and on black (Okabe, Ito).
+# The Okabe-Ito palette, which is colour-blind safe on both light and dark backgrounds.
 _COLOURS = ("#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#8a8a8a")
 _INK = "#7d8590"
 _GRID = "rgba(125,133,144,0.25)"
 _BAND_COLOURS = ("#d55e00", "#56b4e9", "#cc79a7", "#009e73", "#e69f00", "#0072b2", "#8a8a8a")
 _BAND_OPACITY = 0.2
 _MOMENT = 0.05
-"""What is shorter would be too narrow to be seen."""
-# More bars with names than that lie, so that the names can be read on a telephone.
+"""A shorter band would be too narrow to see, so it is drawn as a line."""
+# Charts with more labelled bars are drawn horizontally, so that the labels fit on a phone.
 _NAMES_BELOW_MAX = 6
 _BAR_HEIGHT_PX = 22
 _MARGINS_PX = 90
@@ -32,13 +32,13 @@ _DECADES_WITH_DIGITS_MAX = 3
 
 
 def script() -> str:
-    """Plotly itself, so that a page needs nothing from elsewhere."""
+    """Return the Plotly JavaScript source, for embedding in a self-contained page."""
     source: str = get_plotlyjs()
     return source
 
 
 def drawn(chart: Chart) -> str:
-    """The HTML of a chart; needs `script` on the same page, once, before it."""
+    """Return the HTML of a chart. The page must include `script` once, before the first chart."""
     names = _names(chart)
     lies = len(names) > _NAMES_BELOW_MAX
     figure = go.Figure(
@@ -86,8 +86,9 @@ def _scale(
     values: Sequence[float | str | None],
     is_logarithmic: bool,  # noqa: FBT001 -- what it is about
 ) -> dict[str, object]:
-    """A logarithmic axis has values that can be read off, however short it is: 1, 2 and 5, or
-    powers of ten alone if those are enough.
+    """Return the options for a logarithmic axis, with ticks that suit its range.
+
+    A short range gets ticks at 1, 2 and 5 in each decade. A long range gets only powers of ten.
     """
     known = [value for value in values if isinstance(value, int | float) and value > 0]
     if not is_logarithmic or not known:
@@ -99,7 +100,7 @@ def _scale(
 
 
 def _ends(chart: Chart) -> dict[str, object]:
-    """Points end where lines do, with no room beside them: charts of one time stand in line."""
+    """Remove the x-axis padding of a scatter chart, so that it aligns with line charts."""
     at = [x for series in chart.series for x in series.x if isinstance(x, int | float)]
     has_points = any(series.drawing is Drawing.POINTS for series in chart.series)
     if not has_points or not at or chart.is_x_logarithmic:
@@ -108,7 +109,7 @@ def _ends(chart: Chart) -> dict[str, object]:
 
 
 def _names(chart: Chart) -> list[str]:
-    """What bars stand for, where it isn't numbers."""
+    """Return the category labels of a bar chart."""
     return [
         x
         for series in chart.series[:1]
@@ -134,7 +135,7 @@ def _trace(series: Series, position: int, *, lies: bool) -> go.Bar | go.Scatter:
 
 
 def _add_bands(figure: go.Figure, bands: Sequence[Band]) -> None:
-    """Their names stand in the legend, once each: beside the bands they would cover one another."""
+    """Add the bands. Each name appears once in the legend, because inline labels would overlap."""
     names = list(dict.fromkeys(band.name for band in bands))
     for position, band in enumerate(bands):
         colour = _BAND_COLOURS[names.index(band.name) % len(_BAND_COLOURS)]

@@ -1,4 +1,4 @@
-"""What a report says, as values. Numbers stay numbers: how they look is `page`'s matter."""
+"""The data model of a report. Numbers are stored unformatted, and `page` formats them."""
 
 from __future__ import annotations
 
@@ -19,18 +19,18 @@ class Text:
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """Names with values, such as a machine's description."""
+    """A list of name-value pairs, such as the description of a machine."""
 
     pairs: tuple[tuple[str, Cell], ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """Rows under column names.
+    """A table with column headings.
 
     Attributes:
-        failed_rows: The positions of those that a reader should see first.
-        is_long: Whether it is folded until somebody opens it.
+        failed_rows: The indexes of the rows to highlight as failures.
+        is_long: Whether the table is collapsed by default.
     """
 
     title: str
@@ -42,7 +42,7 @@ class Table:
 
 @dataclass(frozen=True, slots=True)
 class Log:
-    """Text as a program wrote it, folded until somebody opens it."""
+    """Verbatim program output, which is collapsed by default."""
 
     title: str
     text: str
@@ -59,7 +59,7 @@ class Drawing(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Series:
-    """Points of one kind; `y` is None where nothing was measured."""
+    """A named series of data points. A `y` value of None marks a missing measurement."""
 
     name: str
     x: tuple[float | str, ...]
@@ -69,7 +69,7 @@ class Series:
 
 @dataclass(frozen=True, slots=True)
 class Band:
-    """A stretch of the x axis with a name, such as a fault; `end` equal to `start` is a line."""
+    """A named interval on the x axis, such as a fault. An empty interval is drawn as a line."""
 
     name: str
     start: float
@@ -78,12 +78,12 @@ class Band:
 
 @dataclass(frozen=True, slots=True)
 class Chart:
-    """Series over one x axis.
+    """A chart of several series that share an x axis.
 
     Attributes:
-        is_y_logarithmic: For latencies, whose tail is what matters.
-        is_x_logarithmic: For their distribution.
-        height_px: On every screen; the width is the screen's.
+        is_y_logarithmic: Use a logarithmic y axis, which suits latencies with a long tail.
+        is_x_logarithmic: Use a logarithmic x axis, which suits latency distributions.
+        height_px: The fixed height. The width adapts to the screen.
     """
 
     title: str
@@ -101,7 +101,7 @@ Block: TypeAlias = Text | Facts | Table | Log | Chart
 
 @dataclass(frozen=True, slots=True)
 class Section:
-    """Blocks under a heading."""
+    """A group of blocks under a heading."""
 
     title: str
     blocks: tuple[Block, ...]
@@ -109,10 +109,10 @@ class Section:
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """What it comes to, in a sentence that begins the report.
+    """The overall result, shown as a sentence at the top of the report.
 
     Attributes:
-        passed: None where it was measured, and held against nothing.
+        passed: None if the run had no pass/fail criteria.
     """
 
     passed: bool | None
@@ -121,10 +121,10 @@ class Verdict:
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """One run of one kit.
+    """The report of a single run of a test harness.
 
     Attributes:
-        about: What was judged, when, on what.
+        about: The subject, time and environment of the run.
     """
 
     title: str
@@ -134,7 +134,7 @@ class Report:
 
 
 class Outcome(StrEnum):
-    """What became of a case."""
+    """The outcome of a test case."""
 
     PASSED = "passed"
     FAILED = "failed"
@@ -144,11 +144,11 @@ class Outcome(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """One thing that was judged, for machines (JUnit).
+    """A test case in the JUnit report.
 
     Attributes:
-        message: Why it isn't passed, in a line.
-        detail: All that helps to find the cause.
+        message: A one-line reason why the case did not pass.
+        detail: Additional output that helps to diagnose the failure.
     """
 
     suite: str

@@ -1,7 +1,7 @@
-"""The files of a report: all of them, or none.
+"""Writes the files of a report atomically.
 
-They are written into a hidden folder beside the one that was asked for, which then takes its place.
-So a run that is interrupted leaves the report of the run before, never half of its own.
+The files are written to a hidden sibling directory, which then replaces the destination. An
+interrupted run therefore leaves the previous report intact.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ if TYPE_CHECKING:
 
 _MARK = ".rucket-report"
 _ROOM_BYTES_MIN = 32 * 1024 * 1024
-"""A report is 5 to 15 MiB: Plotly's code, and every request's latency."""
+"""A report takes 5 to 15 MiB, mostly for Plotly's code and the per-request latencies."""
 
 
 def check_folder(folder: Path) -> None:
-    """See, before a long run, that its report can be written.
+    """Check before a long run that its report can be written.
 
     Raises:
-        ReportError: `folder` is something else than a report, can't be written, or has no room.
+        ReportError: `folder` contains unrelated files, is not writable or lacks free space.
     """
     _check_place(folder)
     try:
@@ -43,10 +43,10 @@ def check_folder(folder: Path) -> None:
 
 
 def write_folder(folder: Path, files: Mapping[str, str | bytes]) -> None:
-    """Put `files` into `folder`, in place of the report that was there.
+    """Write `files` to `folder`, replacing any previous report.
 
     Raises:
-        ReportError: There was no room or no right to; the report that was there still is.
+        ReportError: The files could not be written. The previous report is unchanged.
     """
     _check_place(folder)
     try:
@@ -80,7 +80,7 @@ def _check_place(folder: Path) -> None:
 
 @contextmanager
 def _workplace(folder: Path) -> Iterator[Path]:
-    """A folder beside the report's, which goes whatever happens."""
+    """Create a temporary directory next to `folder`, and always delete it on exit."""
     place = Path(tempfile.mkdtemp(prefix=f".{folder.name}-", dir=folder.parent))
     try:
         yield place

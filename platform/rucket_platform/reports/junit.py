@@ -1,4 +1,4 @@
-"""Cases as JUnit XML, the form that pipelines read (the schema of Jenkins' xunit plugin)."""
+"""Renders test cases as JUnit XML, following the schema of Jenkins' xunit plugin."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
     from rucket_platform.reports.content import Case
 
-# XML 1.0 has no way to write these, and what a server answers may hold any of them.
+# XML 1.0 cannot represent these characters, but a server's response may contain them.
 _UNWRITABLE = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 _ELEMENTS = {
     Outcome.FAILED: "failure",
@@ -23,7 +23,7 @@ _ELEMENTS = {
 
 
 def junit_xml(cases: Iterable[Case]) -> bytes:
-    """The document: one suite for each name of a suite, in the order they first appear."""
+    """Render the cases, grouped into suites in order of first appearance."""
     suites: dict[str, list[Case]] = {}
     for case in cases:
         suites.setdefault(case.suite, []).append(case)

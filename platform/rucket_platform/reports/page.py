@@ -1,7 +1,7 @@
-"""A report as one HTML file that needs nothing else: no network, no neighbours.
+"""Renders a report as a self-contained HTML file that needs no network access.
 
-It fits a telephone and a desk, in light and dark. Every text is escaped: names of tests, objects
-and errors come from whatever was judged.
+The page adapts to small and large screens and to light and dark themes. All text is escaped,
+because test names, object keys and error messages come from the server under test.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ _SMALL = 0.01
 
 
 def html(report: Report) -> str:
-    """The page."""
+    """Render the report as HTML."""
     found = [block for section in report.sections for block in section.blocks]
-    # Markup marks what is HTML already: ours, or Plotly's, which escapes what it is given.
+    # Markup is used only for trusted HTML: our own, or Plotly's, which escapes its input.
     drawn = {block: Markup(charts.drawn(block)) for block in found if isinstance(block, Chart)}
     return _template().render(
         report=report,
@@ -39,7 +39,7 @@ def html(report: Report) -> str:
 
 
 def shown(value: Cell) -> str:
-    """A value as people read it: four digits that matter, thousands apart."""
+    """Format a value for display, with four significant digits and thousands separators."""
     if value is None:
         return "\N{EN DASH}"
     if isinstance(value, bool):
@@ -54,7 +54,7 @@ def shown(value: Cell) -> str:
 
 
 def is_numeric(table: Table, column: int) -> bool:
-    """Whether a column has numbers, and nothing but numbers: its name stands over their ends."""
+    """Return whether a column contains only numbers and should be aligned to the right."""
     values = [row[column] for row in table.rows if row[column] is not None]
     return bool(values) and not any(isinstance(value, str) for value in values)
 

@@ -1,8 +1,8 @@
-"""Reads how a bucket is to be configured: a word, or the document of S3's API for it.
+"""Parses the bucket settings in a stack file. Each setting is a string or an S3 API document.
 
-What S3 would refuse is refused here, so that an `up` fails before it has changed anything.
-Source: S3 API Reference, the page of each operation; S3 User Guide, "Lifecycle configuration
-elements", "Elements of a CORS configuration".
+Values that S3 would reject are rejected here, so that `up` fails before it changes anything.
+Source: S3 API Reference, the page of each operation, and S3 User Guide, "Lifecycle configuration
+elements" and "Elements of a CORS configuration".
 """
 
 from __future__ import annotations
@@ -45,15 +45,15 @@ Document = dict[str, Any]
 
 
 def read_bucket_settings(values: Mapping[str, object], path: str, bucket: str) -> dict[str, Any]:
-    """The settings that are declared, by their names in the stack file.
+    """Validate the declared settings of a bucket and return them by name.
 
     Args:
-        values: Of the bucket in the stack file; other keys are skipped.
-        path: The bucket's place there.
-        bucket: Its name.
+        values: The bucket's mapping in the stack file. Keys that are not settings are ignored.
+        path: The path of that mapping, for error messages.
+        bucket: The bucket's name.
 
     Raises:
-        TopologyError: Naming the first part that S3 would refuse.
+        TopologyError: S3 would reject a setting. The error names the first invalid field.
     """
     settings = {
         name: _read(name, values[name], f"{path}.{name}", bucket)
@@ -108,7 +108,7 @@ def _read_tags(tags: Mapping[str, object], path: str) -> Document:
 
 
 def _check_together(settings: Mapping[str, Any], path: str) -> None:
-    """What each is fine with, but not with another one."""
+    """Reject settings that are valid individually but conflict with each other."""
     if "object_lock" in settings and settings.get("versioning") == "Suspended":
         raise TopologyError(
             f"{path}.versioning", "can't be suspended where there is an object_lock"
@@ -131,7 +131,7 @@ def _is_public_acl(acl: str | Document) -> bool:
 
 
 def _check_acl(acl: Document, path: str) -> None:
-    """Also has users of the region known by their names."""
+    """Validate an ACL, and replace `user/NAME` grantees with references to the region's users."""
     if "Grants" not in acl:
         raise TopologyError(f"{path}.Grants", "is missing")
     for position, grant in enumerate(acl["Grants"]):
@@ -212,7 +212,7 @@ def _check_lifecycle_rule(rule: Document, path: str) -> None:
     if "Filter" in rule and "Prefix" in rule:
         raise TopologyError(f"{path}.Prefix", "stands beside Filter; put it in there")
     if "Prefix" not in rule:
-        rule.setdefault("Filter", {})  # for all objects, which S3 wants to be said
+        rule.setdefault("Filter", {})  # S3 requires an explicit empty filter to match all objects.
     if len(rule.get("Filter", {})) > 1:
         raise TopologyError(f"{path}.Filter", "has several conditions; put them in And")
     _check_lifecycle_filter(rule, path)
@@ -245,7 +245,7 @@ def _check_lifecycle_rule(rule: Document, path: str) -> None:
 
 
 def _check_lifecycle_filter(rule: Document, path: str) -> None:
-    """What has neither tags nor a size can't be chosen by them."""
+    """Reject tag and size filters on actions whose targets have neither tags nor a size."""
     found = rule.get("Filter", {})
     if found.get("And") == {}:
         raise TopologyError(f"{path}.Filter.And", "must not be empty")

@@ -1,7 +1,7 @@
-"""The `[cluster]` section of a node's `rucket.toml`: the nodes of its cluster.
+"""Builds the `[cluster]` section of `rucket.toml` for nodes that all run on this machine.
 
-All nodes of a topology run on one machine. So members talk to each other on loopback, whatever
-address clients reach them at, and nobody else can knock there.
+The nodes connect to each other over loopback, regardless of their client address, so other machines
+cannot reach the cluster ports.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ CLUSTER = "cluster"
 
 
 def member_settings(region: Region, bind: str) -> dict[str, list[str]]:
-    """What is the same for all members, but for their secret.
+    """Return the settings that all nodes of the cluster share, except for the secret.
 
     Args:
-        region: It has several nodes.
-        bind: The address that its nodes serve clients at.
+        region: A region with several nodes.
+        bind: The address at which the nodes serve clients.
     """
     host = loopback_host(bind)
     return {
@@ -35,7 +35,7 @@ def member_settings(region: Region, bind: str) -> dict[str, list[str]]:
 
 
 def member_addresses(sections: Mapping[str, Mapping[str, Any]]) -> dict[str, tuple[str, int]]:
-    """Host and lower port of each member by its name; none where a node is on its own."""
+    """Return each peer's host and first port by name. Empty for a standalone server."""
     addresses = {}
     for peer in sections.get(CLUSTER, {}).get("peers", ()):
         name, _, address = peer.partition("=")
@@ -45,7 +45,7 @@ def member_addresses(sections: Mapping[str, Mapping[str, Any]]) -> dict[str, tup
 
 
 def loopback_host(bind: str) -> str:
-    """Where nodes of one machine reach each other, of the same family as `bind`."""
+    """Return a loopback address in the same address family as `bind`."""
     if bind != "localhost" and is_loopback(bind):
         return bind
     return "::1" if ":" in bind else "127.0.0.1"

@@ -1,7 +1,6 @@
-"""The `[geo]` section of a node's `rucket.toml`: which regions replicate, and where they listen.
+"""Builds the `[geo]` section of `rucket.toml` for regions that all run on this machine.
 
-All nodes of a topology run on one machine. So regions talk to each other on loopback, as members of
-a region do.
+The regions replicate over loopback, like the nodes of a local cluster.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ GEO = "geo"
 
 
 def region_addresses(topology: Topology) -> list[str]:
-    """What all nodes are told: each region's name and address, once for each of its nodes."""
+    """Return the `geo.regions` list, which has a `region=address` entry for every node."""
     return [
         f"{region.s3_region}={geo_address(node, topology.bind)}"
         for region in topology.regions
@@ -29,16 +28,16 @@ def region_addresses(topology: Topology) -> list[str]:
 
 
 def geo_address(node: Node, bind: str) -> str:
-    """Where `node` listens for other regions.
+    """Return the address at which `node` accepts replication traffic.
 
     Args:
-        node: Of a region that replicates.
-        bind: The address that it serves clients at.
+        node: A node of a replicating region.
+        bind: The address at which the node serves clients.
     """
     return join_address(loopback_host(bind), node.port_for_regions)
 
 
 def own_geo_address(sections: Mapping[str, Mapping[str, Any]]) -> tuple[str, int] | None:
-    """Host and port at which a node's settings have it listen for other regions, if they do."""
+    """Return the host and port of `geo.bind`, or None if it is not set."""
     host, _, port = str(sections.get(GEO, {}).get("bind", "")).rpartition(":")
     return (host.strip("[]"), int(port)) if host and port.isdecimal() else None

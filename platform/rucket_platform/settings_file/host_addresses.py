@@ -1,7 +1,7 @@
-"""Where nodes on hosts reach each other: the `[cluster]`, `[geo]` and `[metrics]` of each.
+"""Builds the addresses in `[cluster]`, `[geo]` and `[metrics]` for nodes that run on hosts.
 
-Unlike nodes of one machine they can't do it on loopback. Nodes of a region use the private
-addresses of their hosts; other regions, and clients, the public ones.
+The nodes of a region connect through their hosts' private addresses. Other regions and clients use
+the public addresses.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ GEO_PORT_OF_PODS = 9004
 
 
 def peers_on_hosts(region: Region, node: Node, topology: Topology) -> dict[str, Any]:
-    """The nodes of the region, where `node` listens for them, and what it may be lost with."""
+    """Return the `[cluster]` settings of `node`: its peers, bind address and failure domains."""
     host = topology.host_of(node)
     settings: dict[str, Any] = {
         "peers": [
@@ -36,7 +36,7 @@ def peers_on_hosts(region: Region, node: Node, topology: Topology) -> dict[str, 
 
 
 def regions_on_hosts(node: Node, topology: Topology) -> dict[str, Any]:
-    """All regions, and where `node` listens for the others."""
+    """Return the `[geo]` settings of `node`: all regions and its replication bind address."""
     return {
         "regions": addresses_of_regions(topology),
         "bind": join_address(everywhere(topology.host_of(node)), node.port_for_regions),
@@ -44,7 +44,10 @@ def regions_on_hosts(node: Node, topology: Topology) -> dict[str, Any]:
 
 
 def addresses_of_regions(topology: Topology) -> list[str]:
-    """Where regions reach each other, on hosts node by node, in Kubernetes at one address."""
+    """Return the replication addresses of all regions.
+
+    A region on hosts has an address per node, and a region in Kubernetes has a single address.
+    """
     addresses = []
     for region in topology.regions:
         if region.kubernetes is None:
@@ -58,13 +61,13 @@ def addresses_of_regions(topology: Topology) -> list[str]:
 
 
 def metrics_on_host(host: Host) -> dict[str, Any]:
-    """Metrics are for the region's own network."""
+    """Return `[metrics]` settings that bind to the region's private network if possible."""
     address = host.address_of_region
     return {"bind": address if _is_ip(address) else everywhere(host)}
 
 
 def ports_of(node: Node, topology: Topology) -> list[int]:
-    """All that `node` listens at."""
+    """Return all ports that `node` listens on."""
     region = next(region for region in topology.regions if node in region.nodes)
     ports = [node.port, node.metrics_port]
     ports += node.cluster_ports if region.has_members else ()
@@ -72,7 +75,7 @@ def ports_of(node: Node, topology: Topology) -> list[int]:
 
 
 def reached_by(node: Node, topology: Topology) -> list[tuple[str, int]]:
-    """Address and port of all that `node` talks to."""
+    """Return the address and port of every peer that `node` connects to."""
     reached: list[tuple[str, int]] = []
     for region in topology.regions:
         for other in region.nodes:
@@ -85,7 +88,7 @@ def reached_by(node: Node, topology: Topology) -> list[tuple[str, int]]:
 
 
 def everywhere(host: Host) -> str:
-    """All addresses of a host, of the family of the one that it is known by."""
+    """Return the wildcard address for the address family of the host's public address."""
     return "::" if ":" in host.address else "0.0.0.0"
 
 

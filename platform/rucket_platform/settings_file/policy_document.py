@@ -70,7 +70,7 @@ def read_policy(value: Mapping[str, Any], path: str, bucket: str | None) -> dict
     """Validate and return the policy of `bucket`, or of a user if `bucket` is None.
 
     Raises:
-        TopologyError: Naming the first part that is wrong.
+        TopologyError: The policy is invalid. The error names the first invalid field.
     """
     policy = dict(value)
     _refuse_unknown(policy, ("Version", "Id", "Statement"), path)
@@ -97,13 +97,13 @@ def read_policy(value: Mapping[str, Any], path: str, bucket: str | None) -> dict
 
 
 def read_canonical_id(text: str) -> str | CanonicalIdOf:
-    """Who is meant by a canonical id, or by `user/` and the name of one of the region's users."""
+    """Convert `user/NAME` to a user reference. A literal canonical ID is returned unchanged."""
     name = text.removeprefix("user/")
     return text if name == text else CanonicalIdOf(name)
 
 
 def is_public(policy: Mapping[str, Any]) -> bool:
-    """Tell whether a statement lets in everybody, on no condition."""
+    """Return whether any statement grants unconditional access to everyone."""
     statements = policy["Statement"]
     return any(
         statement["Effect"] == "Allow"
@@ -209,7 +209,7 @@ def _one_of(statement: Mapping[str, Any], name: str, path: str) -> str:
 
 
 def _texts(value: object, path: str) -> list[tuple[str, str]]:
-    """Each text with its place; one alone needs no list."""
+    """Return (path, string) pairs for a value that is a string or a list of strings."""
     if isinstance(value, str):
         return [(path, value)]
     if isinstance(value, list) and value and all(isinstance(item, str) for item in value):
@@ -218,7 +218,7 @@ def _texts(value: object, path: str) -> list[tuple[str, str]]:
 
 
 def _is_within(resource: str, bucket: str) -> bool:
-    """Tell whether a resource can be this bucket or lie in it, whatever its wildcards stand for."""
+    """Return whether a resource pattern can match the bucket or an object in it."""
     if resource == "*":
         return True
     literal, *rest = _WILDCARD.split(resource.removeprefix(_ARN), maxsplit=1)

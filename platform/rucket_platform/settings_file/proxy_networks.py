@@ -1,7 +1,8 @@
-"""`server.proxy_networks` of nodes behind the stack's endpoint: where its fronts connect from.
+"""Derives `server.proxy_networks` for nodes behind the stack's load balancer.
 
-A front relays TCP, so that all its clients would have its address, which `server.admin_networks`
-lists for the sake of `up`. Where that matters, fronts name each client, and nodes believe them.
+The load balancer relays TCP, so all clients appear to have its address. `server.admin_networks`
+must list that address for `up` to work, which would admit every client. In that case, the load
+balancer sends PROXY protocol headers with the real client addresses, and the nodes trust them.
 """
 
 from __future__ import annotations
@@ -22,10 +23,10 @@ _LOOPBACK_BY_VERSION = {4: "127.0.0.1", 6: "::1"}
 
 
 def is_told_clients(region: Region, topology: Topology) -> bool:
-    """Whether fronts name their clients to the region; all others run as if there were no way to.
+    """Return whether the load balancer sends PROXY protocol headers to the region.
 
-    One with proxy networks of its own is, too: if they have a front that sends no header, its
-    clients can send theirs.
+    This is needed if the region sets `admin_networks` or `proxy_networks`. In the latter case, a
+    trusted load balancer that sent no header would let clients forge their own.
     """
     server = region.settings.get(SERVER, {})
     is_asked_for = bool(server.get("admin_networks") or server.get(PROXY_NETWORKS))
@@ -33,14 +34,14 @@ def is_told_clients(region: Region, topology: Topology) -> bool:
 
 
 def proxy_settings(region: Region, topology: Topology) -> dict[str, Any]:
-    """The proxy networks that the region declares, and the addresses of all fronts.
+    """Return the region's declared proxy networks plus the addresses of all load balancers.
 
     Raises:
-        TopologyError: A host with a front is known by a name that has no address.
+        TopologyError: The name of a load balancer's host does not resolve.
     """
     declared = region.settings.get(SERVER, {}).get(PROXY_NETWORKS, [])
     if not isinstance(declared, list):
-        return {}  # the server says what is wrong with it
+        return {}  # The server will report the invalid value.
     return {PROXY_NETWORKS: list(dict.fromkeys((*declared, *_fronts(topology))))}
 
 
@@ -48,13 +49,13 @@ def _fronts(topology: Topology) -> list[str]:
     if not topology.hosts:
         return [_source("127.0.0.1" if topology.bind == "localhost" else topology.bind)]
     hosts = [topology.host_named(name) for name in topology.endpoint_hosts]
-    # Routes decide which of its two addresses a host connects from.
+    # Depending on routing, a host may connect from either of its two addresses.
     known_as = {name for host in hosts for name in (host.address, host.address_of_region)}
     return sorted({_source(address) for name in known_as for address in _addresses(name)})
 
 
 def _source(own: str) -> str:
-    """Where a machine connects from, to this address of its own."""
+    """Return the source address that a machine uses to connect to its own address `own`."""
     address = ip_address(own)
     if address.is_loopback or address.is_unspecified:
         return _LOOPBACK_BY_VERSION[address.version]

@@ -1,7 +1,7 @@
-"""Reads the documents of S3's API as they stand in a stack file: in YAML, by the API's own names.
+"""Parses S3 API documents that a stack file declares in YAML, using the API's field names.
 
-Their shape is botocore's description of the S3 API. Anything that isn't in it is an error that
-names its place.
+The documents are validated against botocore's model of the S3 API. An unknown field causes an error
+that gives its path.
 """
 
 from __future__ import annotations
@@ -19,21 +19,21 @@ from rucket_platform.errors import TopologyError
 if TYPE_CHECKING:
     from botocore.model import Shape
 
-# Newer than this server; it would skip them, as S3 skips what it doesn't know.
+# The server does not support these newer fields and would silently ignore them, as S3 does.
 _NOT_OFFERED = frozenset({"BlockedEncryptionTypes", "DefaultEventHold"})
 
 
 def read_document(operation: str, parameter: str, value: object, path: str) -> dict[str, Any]:
-    """The document that an operation takes, with its numbers and dates in one form.
+    """Validate an operation's input document, and normalize its numbers and dates.
 
     Args:
-        operation: Such as `PutBucketCors`.
-        parameter: Of the operation, such as `CORSConfiguration`.
-        value: As the stack file has it.
-        path: Its place there.
+        operation: The S3 operation, such as `PutBucketCors`.
+        parameter: The operation's parameter, such as `CORSConfiguration`.
+        value: The value from the stack file.
+        path: The path of the value, for error messages.
 
     Raises:
-        TopologyError: Naming the first part that doesn't belong there, or is missing.
+        TopologyError: A field is invalid or missing. The error names the first such field.
     """
     document: dict[str, Any] = _read(value, _shape(operation, parameter), path)
     return document
@@ -65,7 +65,7 @@ def _read(value: object, shape: Shape, path: str) -> Any:
         raise TopologyError(path, f"must be true or false, not {value!r}")
     if shape.type_name == "timestamp":
         return read_date(value, path)
-    # Pulumi hands back whole numbers of a stack file as floats.
+    # Pulumi passes the integers of a stack file as floats.
     if isinstance(value, float) and value.is_integer():
         return int(value)
     if isinstance(value, int) and not isinstance(value, bool):
@@ -100,7 +100,7 @@ def _read_text(value: object, shape: StringShape, path: str) -> str:
 
 
 def read_date(value: object, path: str) -> str:
-    """A date in the one form that is compared, `2030-01-01T00:00:00Z`."""
+    """Normalize a date to the form `2030-01-01T00:00:00Z`, so that dates can be compared."""
     try:
         moment = datetime.fromisoformat(without_zone(value) if isinstance(value, str) else "")
     except ValueError:
@@ -111,5 +111,5 @@ def read_date(value: object, path: str) -> str:
 
 
 def without_zone(text: str) -> str:
-    """A date that stood in the stack file without quotes; Pulumi hands over a moment."""
+    """Remove the time zone suffix that Pulumi adds to an unquoted YAML date."""
     return text.removesuffix(" +0000 UTC")

@@ -1,8 +1,7 @@
-"""Writes the `rucket.toml` of one node.
+"""Renders a node's `rucket.toml`.
 
-The text is a function of the settings alone, key order included, so that comparing two texts
-tells whether a node's settings changed. It holds the root secret: whoever stores it does so
-readable by its owner only.
+The output is deterministic, including the key order, so comparing two files reveals whether the
+settings changed. The file contains the root secret and must be readable only by its owner.
 """
 
 from __future__ import annotations
@@ -25,11 +24,11 @@ _HEADER = (
 
 @dataclass(frozen=True, slots=True)
 class ServerSettings:
-    """Everything that a node's `rucket.toml` says.
+    """The complete contents of a node's `rucket.toml`.
 
     Attributes:
-        data_dir: Absolute.
-        sections: Further settings by section; they don't repeat what the other fields say.
+        data_dir: The absolute path of the data directory.
+        sections: Additional settings by section. They must not repeat the other fields.
     """
 
     bind: str
@@ -43,12 +42,12 @@ class ServerSettings:
 
     @property
     def endpoint(self) -> str:
-        """Where its own machine reaches it."""
+        """The URL at which the node is reachable from its own machine."""
         return client_url(join_address(self.bind, self.port), self.sections.get("server", {}))
 
 
 def render(settings: ServerSettings) -> str:
-    """Write the TOML text."""
+    """Render the settings as TOML."""
     sections: dict[str, dict[str, SettingValue]] = {
         "server": {
             "bind": join_address(settings.bind, settings.port),
@@ -63,18 +62,18 @@ def render(settings: ServerSettings) -> str:
     }
     for name, values in settings.sections.items():
         sections.setdefault(name, {}).update(values)
-    # Sorted: the engine gives no order to what it stored.
+    # Sort the sections, because Pulumi does not preserve the order of stored keys.
     blocks = [_section(name, values) for name, values in sorted(sections.items()) if values]
     return _HEADER + "".join(blocks)
 
 
 def client_url(address: str, server: Mapping[str, Any]) -> str:
-    """The URL of a node at `address`, by the `[server]` section that it goes by."""
+    """Return the URL for `address`, using HTTPS if the `[server]` section has a certificate."""
     return f"{'https' if server.get('tls_cert') else 'http'}://{address}"
 
 
 def join_address(host: str, port: int) -> str:
-    """Write `host:port`, an IPv6 address in brackets."""
+    """Format `host:port`, with brackets around an IPv6 address."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
@@ -102,5 +101,5 @@ def _value(value: SettingValue | dict[str, Any]) -> str:
 
 
 def _text(text: str) -> str:
-    # A TOML basic string escapes like JSON's, but knows no surrogate pairs, and forbids DEL.
+    # TOML basic strings use JSON's escapes, but allow neither surrogate pairs nor a literal DEL.
     return json.dumps(text, ensure_ascii=False).replace("\x7f", "\\u007f")

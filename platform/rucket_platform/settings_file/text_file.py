@@ -1,8 +1,8 @@
-"""Reads the text files that people write, as editors save them everywhere.
+"""Reads user-edited text files in the encodings that common editors produce.
 
-They are UTF-8, UTF-16 or UTF-32, with a byte order mark or without; lines end as on any system. A
-file in a code page is refused with what to do: a guess would change secrets and names.
-Messages name the file and the line, and repeat nothing of it that could be a secret.
+UTF-8, UTF-16 and UTF-32 are accepted, with or without a byte order mark and with any line endings.
+Legacy code pages are rejected, because guessing the encoding could corrupt secrets and names. Error
+messages give the file and line, but never quote content that could be a secret.
 """
 
 from __future__ import annotations
@@ -20,22 +20,22 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 _ERROR_LINE = re.compile(r"\(at line (\d+), ")
-# What word processors and web pages put in the place of quotes, blanks and hyphens.
+# Typographic quotes, spaces and hyphens that word processors and web pages substitute.
 _TYPESET = re.compile("[\u00a0\u200b\u2010-\u201f\ufeff]")
 
 
 def read_text(path: Path) -> str:
-    """The text of a file, with the line ends of Unix.
+    """Return the text of a file with Unix line endings.
 
     Raises:
-        UnreadableFile: It can't be read, or isn't in the encoding that it is marked with.
+        UnreadableFile: The file cannot be read or decoded.
     """
     try:
         content = path.read_bytes()
     except OSError as error:
         raise UnreadableFile(f"{path} can't be read: {error.strerror}") from error
     content = content.removeprefix(codecs.BOM_UTF8)
-    encoding = json.detect_encoding(content)  # by the other marks, and by NULs
+    encoding = json.detect_encoding(content)  # Uses other byte order marks and NUL patterns.
     try:
         text = content.decode(encoding)
     except UnicodeDecodeError as error:
@@ -61,25 +61,26 @@ def check_stack_file_encoding(path: Path) -> None:
 
 
 def with_unix_lines(text: str) -> str:
-    """The text as it is read back once it is written to a file."""
+    r"""Convert all line endings to `\n`, as reading the text back from a file would."""
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
 def read_toml(path: Path) -> dict[str, Any]:
-    """What a TOML file says.
+    """Parse a TOML file.
 
     Raises:
-        UnreadableFile: As for `read_text`, or it isn't TOML.
+        UnreadableFile: The file cannot be read or decoded, or is not valid TOML.
     """
     text = read_text(path)
     try:
         return tomllib.loads(text)
-    except (ValueError, RecursionError) as error:  # no TOML, or tables and numbers without end
+    # Invalid TOML, excessive nesting or a huge number.
+    except (ValueError, RecursionError) as error:
         raise UnreadableFile(f"{path} is not TOML: {error}{_hint(text, str(error))}") from None
 
 
 def _hint(text: str, message: str) -> str:
-    """Names a character that looks right to people and is wrong for TOML."""
+    """Return a hint if the failing line contains a typographic character that TOML rejects."""
     place = _ERROR_LINE.search(message)
     typeset = place and _TYPESET.search(text.split("\n")[int(place[1]) - 1])
     if not typeset:

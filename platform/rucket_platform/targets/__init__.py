@@ -1,14 +1,14 @@
-"""Targets: what the kits judge. Any S3 server will do; one of ours is started if none is named.
+"""The servers that the test harnesses run against.
 
-```
-target          an endpoint with accounts
-users_file      the accounts of a server that somebody else runs
-stack           a deployed stack
-own_server      a Rucket in a folder of its own, for as long as a run takes
-own_cluster     several that are one cluster
-own_deployment  several regions that hold the same
-leftovers       what a run made on a server, removed
-reach           whether a target answers, and knows its accounts
-choice          the command-line options that choose one
-```
+Any S3 server can be a target. If none is specified, a local Rucket is started.
+
+    target          an endpoint and its accounts
+    users_file      reads the accounts of an external server
+    stack           uses a deployed stack as a target
+    own_server      runs a temporary local server
+    own_cluster     runs a temporary local cluster
+    own_deployment  runs temporary local regions that replicate
+    leftovers       deletes the buckets that a run created
+    reach           checks that a target responds and accepts its credentials
+    choice          the command-line options that select a target
 """

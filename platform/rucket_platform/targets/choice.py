@@ -1,4 +1,4 @@
-"""The command-line options that choose a target: the same ones for every kit."""
+"""The command-line options that select a target. All test harnesses share them."""
 
 from __future__ import annotations
 
@@ -61,18 +61,18 @@ def chosen_target(
     settings: Mapping[str, Mapping[str, SettingValue]] | None = None,
     users: tuple[WantedUser, ...] = (),
 ) -> Iterator[Target]:
-    """The target that the options name, known to answer; ours lives as long as the context.
+    """Yield a reachable target for the options. A local server runs until the context exits.
 
     Args:
-        options: With what `add_options` added.
-        progress: Says what takes long.
-        settings: Of our own server.
-        users: That our own server makes besides root.
+        options: The parsed options from `add_options`.
+        progress: Reports slow steps.
+        settings: The settings for a local server.
+        users: The users to create on a local server, in addition to root.
 
     Raises:
-        TargetError: It doesn't answer, or refuses the keys.
-        StackError: The stack isn't up.
-        SubstrateError: Our own server did not start.
+        TargetError: The target does not respond or rejects the credentials.
+        StackError: The stack is not deployed.
+        SubstrateError: The local server did not start.
     """
     if options.endpoint is None and options.stack is None:
         with own_server(settings, users) as server:
@@ -88,10 +88,10 @@ def chosen_target(
 
 
 def endpoint_target(endpoint: str, s3_region: str, users_file: Path | None) -> Target:
-    """Any server, with the accounts of a file or of the environment.
+    """Return a target for an external server, with accounts from a file or the environment.
 
     Raises:
-        TargetError: No accounts are given, or the file is wrong.
+        TargetError: No accounts were given, or the users file is invalid.
     """
     if not endpoint.startswith(("http://", "https://")):
         raise TargetError(f"{endpoint} is not a URL; an endpoint looks like http://127.0.0.1:9000")

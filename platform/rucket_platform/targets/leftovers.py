@@ -1,4 +1,4 @@
-"""What a run made on a server goes with it, as far as the server lets us."""
+"""Deletes the buckets that a run created, on a best-effort basis."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ if TYPE_CHECKING:
     from rucket_platform.tools.progress import Progress
 
 _ATTEMPTS_MAX = 2
-"""A server that is gone is not waited for."""
+"""Few attempts, so that cleanup does not wait for a server that is down."""
 
 
 def remove_bucket(connection: Connection, bucket: str, progress: Progress) -> None:
-    """Remove a run's bucket with all that is in it; says so if it had to be left."""
+    """Delete a run's bucket and its contents. A failure is reported to `progress`."""
     if reason := _reason_to_leave(connection, bucket):
         progress.say(f"left behind on {connection.endpoint}: {reason}")
 
 
 def remove_buckets(connections: Iterable[Connection], prefix: str, progress: Progress) -> None:
-    """Remove all buckets of some accounts whose names begin with a run's prefix."""
+    """Delete all buckets of the given accounts whose names start with `prefix`."""
     reasons: dict[str, str] = {}
     for connection in connections:
         with interrupts_deferred(), Buckets(connection, attempt_count_max=_ATTEMPTS_MAX) as buckets:
@@ -37,7 +37,7 @@ def remove_buckets(connections: Iterable[Connection], prefix: str, progress: Pro
             except PlatformError as error:
                 progress.say(f"what is left behind on {connection.endpoint} isn't known: {error}")
                 continue
-        # Accounts may see one another's buckets: each is told of once, or not at all.
+        # Accounts may see each other's buckets. Report each bucket at most once.
         for name in names:
             reasons[name] = _reason_to_leave(connection, name)
     for reason in filter(None, reasons.values()):
@@ -45,7 +45,7 @@ def remove_buckets(connections: Iterable[Connection], prefix: str, progress: Pro
 
 
 def _reason_to_leave(connection: Connection, bucket: str) -> str:
-    """Remove a bucket; why it could not be, empty if it was."""
+    """Delete a bucket. Returns the reason for a failure, or an empty string on success."""
     with interrupts_deferred(), Buckets(connection, attempt_count_max=_ATTEMPTS_MAX) as buckets:
         try:
             buckets.delete(bucket, force=True)

@@ -1,4 +1,4 @@
-"""Several Ruckets of a run's own that are one cluster: their processes end with the run."""
+"""Runs a temporary local cluster for the duration of a test run."""
 
 from __future__ import annotations
 
@@ -23,8 +23,10 @@ if TYPE_CHECKING:
     from rucket_platform.topology import SettingValue
 
     Forward = Callable[[int, int, int, int], None]
-    """Lets one member reach another, by their numbers, at a port that is to lead to the other's, as
-    the port above it to the one above that."""
+    """Sets up a proxy between two nodes, given (sender, receiver, listen port, target port).
+
+    The port after the listen port must also be forwarded to the port after the target port.
+    """
 
 _HOST = "127.0.0.1"
 _SECRET_BYTES = 32
@@ -32,10 +34,10 @@ _SECRET_BYTES = 32
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """Where a member lies.
+    """The directory and the wrapper command of a node.
 
     Attributes:
-        command_prefix: What runs its command; it has to become it (exec).
+        command_prefix: A wrapper command that must `exec` the server.
     """
 
     directory: Path
@@ -43,7 +45,7 @@ class Place:
 
 
 class OwnCluster(OwnServers):
-    """Members on this machine, not started yet."""
+    """The nodes of a local cluster. They are not running until `start` is called."""
 
     def __init__(
         self,
@@ -87,7 +89,7 @@ class OwnCluster(OwnServers):
 
 
 def joint_target(members: Sequence[Target]) -> Target:
-    """The cluster as clients see it: any of its endpoints will do."""
+    """Combine the nodes into a single target that has all their endpoints."""
     return replace(
         members[0],
         endpoints=tuple(member.endpoint for member in members),
@@ -97,10 +99,10 @@ def joint_target(members: Sequence[Target]) -> Target:
 
 
 def view_members(members: Sequence[Target]) -> tuple[MemberRecord, ...]:
-    """What the first member that answers says of all, in their order.
+    """Return the state of all nodes, sorted by name, from the first node that knows the leader.
 
     Raises:
-        TargetError: Nobody answers, or nobody knows who leads.
+        TargetError: No node responds or knows the leader.
     """
     reason = ""
     for member in members:
@@ -121,12 +123,12 @@ def own_cluster(
     settings: Mapping[str, Mapping[str, SettingValue]] | None = None,
     forward: Forward | None = None,
 ) -> Iterator[OwnCluster]:
-    """A cluster, not started yet; ended when the context ends. Its directories stay.
+    """Yield a cluster that is not yet started. On exit, stop it and keep its directories.
 
     Args:
-        places: Of its members, at least 3.
-        settings: Sections of their `rucket.toml`, the same for all.
-        forward: Makes the ways between members, if they don't reach each other directly.
+        places: The directory of each node. At least three are required.
+        settings: Sections for every node's `rucket.toml`.
+        forward: Sets up proxies between the nodes. By default, the nodes connect directly.
     """
     cluster = OwnCluster(places, settings, forward)
     try:

@@ -1,4 +1,4 @@
-"""Several regions of a run's own that hold the same: their processes end with the run."""
+"""Runs temporary local regions that replicate, for the duration of a test run."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ if TYPE_CHECKING:
     from rucket_platform.topology import SettingValue
 
     Forward = Callable[[int, int, int], None]
-    """Lets others reach a region, by its number, at a port that is to lead to its own."""
+    """Sets up a proxy in front of a region, given (region number, listen port, target port)."""
 
 _HOST = "127.0.0.1"
 _SECRET_BYTES = 32
 
 
 class OwnDeployment(OwnServers):
-    """Regions of one node each on this machine, not started yet; the first is the nearest."""
+    """Local single-node regions, nearest first. They are not running until `start` is called."""
 
     def __init__(
         self,
@@ -72,12 +72,13 @@ def own_deployment(
     settings: Mapping[str, Mapping[str, SettingValue]] | None = None,
     forward: Forward | None = None,
 ) -> Iterator[OwnDeployment]:
-    """Regions, not started yet; ended when the context ends. Their directories stay.
+    """Yield regions that are not yet started. On exit, stop them and keep their directories.
 
     Args:
-        places: Of their nodes.
-        settings: Sections of their `rucket.toml`, the same for all.
-        forward: Makes the ways to each region, if others don't reach it directly.
+        places: The directory of each region's node.
+        settings: Sections for every node's `rucket.toml`.
+        forward: Sets up a proxy in front of each region. By default, the regions connect
+            directly.
     """
     deployment = OwnDeployment(places, settings, forward)
     try:

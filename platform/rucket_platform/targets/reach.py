@@ -1,4 +1,4 @@
-"""Whether a target can be judged at all, asked before a long run begins, and after it."""
+"""Checks that a target is usable, both before and after a long run."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ if TYPE_CHECKING:
 
 
 def check_reach(target: Target) -> None:
-    """Return if it answers, and takes the keys of every account.
+    """Verify that the target responds and accepts the credentials of every account.
 
     Raises:
-        TargetError: It doesn't; the text says whom it refuses.
+        TargetError: The target is unreachable or rejects an account, which the message names.
     """
     for account in target.accounts:
         try:
@@ -32,7 +32,7 @@ def check_reach(target: Target) -> None:
 
 
 def why_gone(target: Target) -> str:
-    """Why a target answers no more after a run; empty if it does."""
+    """Return why the target is unusable after a run, or an empty string if it still works."""
     try:
         check_reach(replace(target, accounts=target.accounts[:1]))
     except TargetError as error:

@@ -1,4 +1,4 @@
-"""A deployed stack as a target."""
+"""Uses a deployed stack as a test target."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ if TYPE_CHECKING:
 
 
 def stack_target(stack: str, region_name: str | None, progress: Progress) -> Target:
-    """A stack that is up; see `target_of`.
+    """Return the target for a deployed stack. See `target_of` for how the region is chosen.
 
     Raises:
-        StackError: The stack isn't up, or it can't be told which region is meant.
-        ServerUnreachable: It doesn't answer.
+        StackError: The stack is not deployed, or the region is ambiguous.
+        ServerUnreachable: The region does not respond.
     """
     engine = _engine(stack, progress)
     deployment = read_outputs(engine.outputs())
@@ -53,10 +53,10 @@ def stack_target(stack: str, region_name: str | None, progress: Progress) -> Tar
 def stack_hosts(
     stack: str, region_name: str | None, progress: Progress
 ) -> tuple[BreakableHost, ...]:
-    """The hosts of the region that `stack_target` chooses; none where its nodes run elsewhere.
+    """Return the hosts of the region that `stack_target` chooses. Empty if it uses no hosts.
 
     Raises:
-        StackError: As `stack_target`.
+        StackError: See `stack_target`.
     """
     engine = _engine(stack, progress)
     region = _chosen_region(read_outputs(engine.outputs()), region_name)
@@ -64,11 +64,11 @@ def stack_hosts(
 
 
 def stack_pods(stack: str, region_name: str | None, progress: Progress) -> tuple[BreakablePod, ...]:
-    """The pods of the region that `stack_target` chooses; none where its nodes run elsewhere.
+    """Return the pods of the region that `stack_target` chooses. Empty if it uses no pods.
 
     Raises:
-        StackError: As `stack_target`.
-        SubstrateError: Kubernetes doesn't answer.
+        StackError: See `stack_target`.
+        SubstrateError: Kubernetes does not respond.
     """
     engine = _engine(stack, progress)
     region = _chosen_region(read_outputs(engine.outputs()), region_name)
@@ -86,7 +86,7 @@ def stack_pods(stack: str, region_name: str | None, progress: Progress) -> tuple
 
 
 def hosts_of(resources: Sequence[Mapping[str, Any]], region_name: str) -> tuple[BreakableHost, ...]:
-    """The hosts of a region, by the resources of its stack."""
+    """Return the hosts of a region, given the resources of its stack."""
     checked = {
         (node["region"], node["node"]): (*node["ports"], *(port for _, port in node["reaches"]))
         for resource in resources
@@ -116,16 +116,18 @@ def _chosen_region(deployment: DeploymentOutputs, name: str | None) -> RegionOut
 
 
 def target_of(stack: str, deployment: DeploymentOutputs, region_name: str | None = None) -> Target:
-    """The region of that name. Without one: the one endpoint of all regions, or the first of those
-    that replicate, or the only one there is.
+    """Return the target for a region of a deployment.
+
+    If no region is named, a replicating deployment uses its load balancer or else its first region.
+    Any other deployment must have exactly one region.
 
     Raises:
-        StackError: Regions are independent of each other, and none is named.
+        StackError: The deployment has several independent regions, and none was named.
     """
     regions = deployment.regions
     is_any = region_name is None and deployment.replicates
     region = _chosen_region(deployment, region_name)
-    # Regions that replicate have the same users, whichever declares them.
+    # Replicating regions share all users, regardless of which region declares them.
     declaring = regions if deployment.replicates else (region,)
     users = {user.name: user for one in declaring for user in one.users if user.access_keys}
     target = Target(
@@ -150,7 +152,7 @@ def target_of(stack: str, deployment: DeploymentOutputs, region_name: str | None
 
 
 def _introduced(target: Target) -> Target:
-    """With what ACLs and owners name accounts by, which only the server knows."""
+    """Fetch each account's canonical ID, display name and email address from the server."""
     admin = AdminClient(target.connection())
     accounts = []
     for account in target.accounts:

@@ -1,4 +1,4 @@
-"""An S3 server to judge, as every kit sees it."""
+"""Describes the S3 server under test for all test harnesses."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from rucket_platform.clients.connection import Connection
 
 @dataclass(frozen=True, slots=True)
 class Account:
-    """Somebody who may sign requests.
+    """An account and its credentials.
 
     Attributes:
-        canonical_id: What ACLs and owners name; empty where it isn't known.
+        canonical_id: The ID that appears in ACLs and owner fields. Empty if it is unknown.
     """
 
     name: str
@@ -25,16 +25,16 @@ class Account:
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """A server with accounts.
+    """A server under test and its accounts.
 
     Attributes:
-        name: For titles of reports.
-        endpoints: URLs; several if several nodes serve the same buckets.
-        accounts: At least one; the first is the one that is used where one is enough.
-        metrics: URLs of `/metrics`, where the server is a Rucket that says so.
-        pids: Of the processes that serve it, on this machine, where they are known: those whose
-            CPU time counts, children included.
-        authority: In PEM, what vouches for its certificate; None for the public authorities.
+        name: The name in report titles.
+        endpoints: The URL of each node that serves the buckets.
+        accounts: At least one account. The first is the default.
+        metrics: The URLs of `/metrics`, if the server is Rucket and they are known.
+        pids: The server's local root processes, if known. Their CPU time is measured, including
+            their children.
+        authority: The server's CA certificate in PEM format, or None for the public CAs.
     """
 
     name: str
@@ -53,7 +53,7 @@ class Target:
     def connection(
         self, account: Account | None = None, *, endpoint: str | None = None
     ) -> Connection:
-        """An endpoint (the first one), as `account` (the first one) uses it."""
+        """Return a connection. By default, it uses the first account and the first endpoint."""
         chosen = account or self.accounts[0]
         return Connection(
             endpoint or self.endpoint,

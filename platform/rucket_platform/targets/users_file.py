@@ -1,12 +1,10 @@
-"""The accounts of a server that somebody else runs: a TOML file.
+"""Reads the accounts of an external server from a TOML file.
 
-```toml
 [[users]]
 name = "main"
 access_key = "…"
 secret_key = "…"
 canonical_id = "…"     # optional, as are display_name and email
-```
 """
 
 from __future__ import annotations
@@ -32,10 +30,11 @@ _REQUIRED = ("name", "access_key", "secret_key")
 
 
 def read_users_file(path: Path) -> tuple[Account, ...]:
-    """The accounts, in the order of the file.
+    """Return the accounts in file order.
 
     Raises:
-        TargetError: It can't be read, or an entry is wrong; secrets aren't repeated.
+        TargetError: The file is unreadable or an entry is invalid. The message contains no
+            secrets.
     """
     try:
         content = read_toml(path)

@@ -1,1 +1,1 @@
-"""The pinned tools: the Pulumi engine and its Python language host."""
+"""Finds or installs pinned external tools: Pulumi, its Python language host, Helm and Toxiproxy."""

@@ -1,4 +1,4 @@
-"""Runs compilers and installers: killed ones leave temporary folders and children behind."""
+"""Runs compilers and installers, and cleans up their child processes and temporary files."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ def build_process(
     directory: Path | None = None,
     environment: Mapping[str, str] | None = None,
 ) -> Iterator[subprocess.Popen[str]]:
-    """Run `command` while the block lasts; all that it says is its standard output.
+    """Run `command` for the duration of the block, with stderr merged into stdout.
 
-    However the block ends, also by Ctrl-C or the end of the terminal, nothing of the command runs
-    afterwards and none of its temporary files is left.
+    On exit, the command's processes are killed and its temporary files are deleted. This also
+    happens after Ctrl-C or a terminal hangup.
 
     Args:
-        directory: Where it runs; here, unless given.
-        environment: All of its variables; ours, unless given.
+        directory: The working directory. Defaults to the current directory.
+        environment: The complete environment. Defaults to the environment of this process.
     """
     with (
         _endings_as_interrupts(),
@@ -56,7 +56,7 @@ def build_process(
                     stderr=subprocess.STDOUT,
                     text=True,
                     errors="replace",
-                    # A group of its own, so that its children can be ended with it.
+                    # A separate process group allows the children to be killed too.
                     start_new_session=True,
                 )
             yield process
@@ -66,11 +66,11 @@ def build_process(
 
 
 def run_build(command: Sequence[str | Path], *, timeout_s: float) -> tuple[int, str]:
-    """Run `command` to its end; return its exit code and all that it said.
+    """Run `command` to completion, and return its exit code and combined output.
 
     Raises:
-        OSError: It can't be started.
-        subprocess.TimeoutExpired: It took too long, and was ended.
+        OSError: The command could not be started.
+        subprocess.TimeoutExpired: The command timed out and was killed.
     """
     with build_process(command) as process:
         said, _ = process.communicate(timeout=timeout_s)
@@ -82,7 +82,7 @@ def _end(process: subprocess.Popen[str]) -> None:
     if process.poll() is None:
         os.killpg(process.pid, signal.SIGKILL)
         process.wait()
-        # Its children would write into the folder that is about to be removed.
+        # Wait for the children, which could otherwise write to the directory while it is deleted.
         with suppress(WaitTimeout):
             wait_until(
                 lambda: not _group_runs(process.pid),
@@ -93,7 +93,7 @@ def _end(process: subprocess.Popen[str]) -> None:
 
 
 def _group_runs(group: int) -> bool:
-    # Signal 0 would do, were there a process 1 everywhere that reaps what has ended.
+    # Signal 0 cannot be used, because it also finds zombies if PID 1 does not reap them.
     return any(
         process.info["status"] != psutil.STATUS_ZOMBIE and _group_of(process.pid) == group
         for process in psutil.process_iter(["status"])
@@ -109,7 +109,7 @@ def _group_of(pid: int) -> int | None:
 
 @contextmanager
 def _endings_as_interrupts() -> Iterator[None]:
-    """Where a command doesn't handle them itself, they would end it before it can clean up."""
+    """Convert unhandled SIGTERM and SIGHUP to `KeyboardInterrupt`, so that cleanup code runs."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return

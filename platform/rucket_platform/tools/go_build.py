@@ -1,7 +1,7 @@
 """Builds the tools from Go modules, pinned by `platform/tools/*/go.mod` and `go.sum`.
 
-Two modules, because the engine and the last language host that lies in a module of its own
-need different versions of the same libraries.
+The Pulumi engine and the language host are built from separate modules, because they need different
+versions of the same libraries.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 MODULES_DIRECTORY = resource("tools")
 
-# Two compilers at once leave a small machine usable, and take some 2 GiB of memory.
+# Two parallel compilers use about 2 GiB of memory and leave a small machine usable.
 _PARALLEL_COMPILERS = 2
 _ERROR_LINES = 15
 _INSTALL_GO = "building {what} needs Go 1.25 or newer: install it (https://go.dev/dl)"
@@ -37,9 +37,9 @@ class Module:
     """A command in a Go module.
 
     Attributes:
-        directory: In `platform/tools`, with the `go.mod` that pins it.
-        version: Of the command, without the v.
-        version_variable: The Go variable that its version is written into; empty for none.
+        directory: The directory in `platform/tools` whose `go.mod` pins the command.
+        version: The command's version, without the `v` prefix.
+        version_variable: The Go variable that is set to the version at link time, if any.
     """
 
     directory: str
@@ -49,7 +49,7 @@ class Module:
     version_variable: str = ""
 
 
-# The Automation API reads the version from the engine; without this it is empty.
+# The Automation API reads the engine's version, which is empty unless this variable is set.
 _PULUMI_VERSION_VARIABLE = "github.com/pulumi/pulumi/sdk/v3/go/common/version.Version"
 _ENGINE = Module(
     "pulumi",
@@ -71,14 +71,14 @@ TOXIPROXY = Module(
 
 
 def build_from_modules(destination: Path, show: Callable[[str], None]) -> None:
-    """Fill `destination` with the tools.
+    """Build the Pulumi tools into `destination`.
 
     Args:
         destination: An existing directory.
-        show: Told how far the build is.
+        show: Receives progress messages.
 
     Raises:
-        ToolError: Go is missing, or the build failed; the text ends with what Go said.
+        ToolError: Go is missing or the build failed. The message ends with Go's output.
     """
     go = _find_go("the Pulumi engine", _OR_PULUMI)
     for module in (_LANGUAGE_HOST, _ENGINE):
@@ -88,7 +88,7 @@ def build_from_modules(destination: Path, show: Callable[[str], None]) -> None:
 
 
 def build_one(module: Module, destination: Path, show: Callable[[str], None]) -> None:
-    """Put one executable into `destination`; otherwise as `build_from_modules`."""
+    """Like `build_from_modules`, but builds a single executable."""
     _build(_find_go(module.executable), module, destination, show)
 
 
@@ -142,5 +142,5 @@ def _copy_exec_shim(go: str, destination: Path) -> None:
 
 
 def _environment() -> dict[str, str]:
-    # The user's own flags must not change what is built.
+    # The user's Go flags must not affect the build.
     return {**os.environ, "GOFLAGS": "-mod=readonly", "GOWORK": "off", "CGO_ENABLED": "0"}

@@ -1,6 +1,6 @@
-"""Helm: the one on PATH, else one from conda-forge that is kept for all checkouts.
+"""Finds Helm on PATH, or installs it from conda-forge into the user's cache.
 
-`python -m rucket_platform.tools.helm` installs it if need be, and says where it is.
+`python -m rucket_platform.tools.helm` installs Helm if necessary and prints its path.
 """
 
 from __future__ import annotations
@@ -27,10 +27,10 @@ _ADVICE = "install Helm 3.14 or newer: https://helm.sh/docs/intro/install"
 
 
 def ensure_helm(progress: Progress) -> Path | str:
-    """The executable; installed first if need be, by micromamba.
+    """Return the Helm executable, installing it with micromamba if necessary.
 
     Raises:
-        ToolError: there is none, and it can't be installed.
+        ToolError: Helm is missing and could not be installed.
     """
     if found := shutil.which("helm"):
         return found
@@ -54,7 +54,7 @@ def ensure_helm(progress: Progress) -> Path | str:
 
 
 def main() -> int:
-    """Install; 1 if that failed."""
+    """Print the path of Helm. Returns 1 if Helm could not be installed."""
     try:
         print(ensure_helm(Progress(Console(stderr=True))))  # noqa: T201 -- a command's output
     except ToolError as error:

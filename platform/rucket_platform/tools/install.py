@@ -1,4 +1,6 @@
-"""Finds or installs the tools: on PATH → kept from last time → official release → Go modules."""
+"""Finds or installs Pulumi, trying PATH, the cache, the official release and a Go build in
+order.
+"""
 
 from __future__ import annotations
 
@@ -33,12 +35,12 @@ _VERSION_TIMEOUT_S = 20.0
 
 
 def ensure_tools(progress: Progress, *, releases_url: str = RELEASES_URL) -> ToolSet:
-    """Return the tools, installing them first if need be.
+    """Return the tools, installing them first if necessary.
 
-    Several processes may call this at once; one installs, the others wait for it.
+    Concurrent calls are safe: a single process installs the tools while the rest wait.
 
     Raises:
-        ToolError: They can't be had; the text says what to install.
+        ToolError: The tools are unavailable. The message explains what to install.
     """
     cache = cache_directory()
     kept = cache / set_name() / "bin"
@@ -89,7 +91,7 @@ def _install(destination: Path, progress: Progress, releases_url: str) -> str:
         source = _fill(directory, progress, releases_url)
         if not is_complete(directory):
             raise ToolError(f"the {source} lacks some of the tools")
-        # A set appears whole or not at all.
+        # Move the complete set into place atomically.
         shutil.rmtree(destination, ignore_errors=True)
         destination.mkdir()
         directory.replace(destination / "bin")

@@ -1,4 +1,4 @@
-"""Which tools, in which versions, and where they are kept."""
+"""The pinned tool versions and their cache locations."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ PULUMI_VERSION = "3.259.0"
 """The version that is installed if PATH has no compatible Pulumi."""
 OLDEST_PULUMI = (3, 200)
 """The oldest version on PATH that is accepted. `pyproject.toml` has the same bound for the SDK."""
-# The newest language host in a module that the Go proxy serves; official releases carry their own.
+# The newest language host that the Go proxy serves. Official releases include their own.
 LANGUAGE_HOST_VERSION = "3.75.0"
 
 EXECUTABLES = ("pulumi", "pulumi-language-python", "pulumi-language-python-exec")
@@ -26,8 +26,8 @@ class ToolSet:
     """Tools that are ready to use.
 
     Attributes:
-        directory: Contains `pulumi`, and belongs on PATH.
-        source: Where they came from, for people.
+        directory: The directory that contains `pulumi` and should be added to PATH.
+        source: A human-readable description of where the tools came from.
     """
 
     directory: Path
@@ -35,12 +35,12 @@ class ToolSet:
 
     @property
     def pulumi(self) -> Path:
-        """The engine's command."""
+        """The path of the `pulumi` executable."""
         return self.directory / "pulumi"
 
 
 def cache_directory() -> Path:
-    """Return where tools are kept for all projects of this user."""
+    """Return the tool cache that all projects of this user share."""
     named = os.environ.get("RUCKET_TOOLS_DIR")
     if named:
         return Path(named).absolute()
@@ -48,16 +48,16 @@ def cache_directory() -> Path:
 
 
 def release_platform() -> str:
-    """Name this machine as the official releases do, such as `linux-x64`."""
+    """Return this machine's platform name in official releases, such as `linux-x64`."""
     machine = platform.machine().lower()
     return f"{platform.system().lower()}-{_MACHINES.get(machine, machine)}"
 
 
 def set_name() -> str:
-    """Name the directory of this set: another version never meets an old file."""
+    """Return the cache directory name, which is versioned so that releases never mix."""
     return f"pulumi-{PULUMI_VERSION}-{release_platform()}"
 
 
 def is_complete(directory: Path) -> bool:
-    """Tell whether `directory` holds every tool, executable."""
+    """Return whether `directory` contains all the tools as executable files."""
     return all(os.access(directory / name, os.X_OK) for name in EXECUTABLES)

@@ -1,7 +1,7 @@
-"""Says what is being done and how long it usually takes.
+"""Reports the current step of a long operation and its usual duration.
 
-On a terminal one line lives; elsewhere (a log, a pipe) a plain line comes every 15 seconds, so
-that nobody takes a long build for a hung one.
+On a terminal, a single status line is updated in place. Otherwise, a plain line is printed every 15
+seconds, so that a long build does not appear to hang.
 """
 
 from __future__ import annotations
@@ -33,10 +33,10 @@ class Progress:
 
     @contextmanager
     def step(self, title: str, *, usually: str) -> Iterator[Callable[[str], None]]:
-        """Show that `title` is under way until the block ends.
+        """Show `title` as in progress until the block exits.
 
         Yields:
-            A function that changes the detail shown behind the title.
+            A function that updates the detail text after the title.
         """
         started = time.monotonic()
         detail = [""]

@@ -1,4 +1,4 @@
-"""Gets the tools from Pulumi's official releases; the archive is the one its installer takes."""
+"""Downloads the tools from the same official release archive that Pulumi's installer uses."""
 
 from __future__ import annotations
 
@@ -30,15 +30,15 @@ _MIB = 1024 * 1024
 def download_release(
     destination: Path, show: Callable[[str], None], *, releases_url: str = RELEASES_URL
 ) -> None:
-    """Fill `destination` with the tools.
+    """Download and unpack the tools into `destination`.
 
     Args:
         destination: An empty directory.
-        show: Told how far the download is.
-        releases_url: Where the releases lie.
+        show: Receives progress messages.
+        releases_url: The base URL of the releases.
 
     Raises:
-        ToolError: The releases can't be reached, or what came is not what was announced.
+        ToolError: The download failed, or the archive does not match its published checksum.
     """
     archive = f"pulumi-v{PULUMI_VERSION}-{release_platform()}.tar.gz"
     timeout = httpx.Timeout(_READ_TIMEOUT_S, connect=_CONNECT_TIMEOUT_S)
@@ -88,7 +88,7 @@ def _unpack(archive: Path, destination: Path) -> None:
 
 
 def _extract(tar: tarfile.TarFile, member: str, executable: Path) -> None:
-    """Writes one file of the archive to where it belongs, whatever else the archive may name."""
+    """Extract a single file to a fixed path, ignoring any other paths in the archive."""
     content = tar.extractfile(member)
     if content is None:
         raise tarfile.TarError(f"{member} is no file")

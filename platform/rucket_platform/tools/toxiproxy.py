@@ -1,4 +1,4 @@
-"""toxiproxy, built once from its Go module (`platform/tools/toxiproxy`) and kept."""
+"""Builds Toxiproxy from its Go module (`platform/tools/toxiproxy`) and caches the binary."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def ensure_toxiproxy(progress: Progress) -> Path:
-    """The server's executable; built first if need be.
+    """Return the Toxiproxy server executable, building it first if necessary.
 
     Raises:
         ToolError: Go is missing, or the build failed.

@@ -241,12 +241,14 @@ class Monitoring:
 class Topology:
     """A whole deployment. See `stack_models.Stack` for the fields.
 
-    The substrate is implied: nodes run on `hosts` if there are any, in Kubernetes if their region
-    says so, otherwise in containers if there is an `image`, and otherwise as processes.
+    The substrate is implied. Nodes run in Kubernetes if their region has `kubernetes`, and on
+    `hosts` if there are any. Otherwise they run in containers if there is an `image`, or else as
+    processes.
 
     Attributes:
         endpoint_port: The port of the load balancer, or None if there is no load balancer.
-        endpoint_hosts: The hosts that run the load balancer. Empty for the machine that deploys.
+        endpoint_hosts: The hosts that run the load balancer. Empty for the machine that
+            deploys.
     """
 
     regions: tuple[Region, ...]

@@ -1,6 +1,6 @@
-"""`helm test`: makes a bucket, puts an object into it, reads it, and removes both.
+"""The `helm test` check: creates a bucket, writes and reads an object, and deletes both.
 
-Each connection may lead to another node.
+Each connection may be routed to a different node.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from signing import Credentials, signed_headers
 
 
 def main() -> int:
-    """0 if the object came back as it was."""
+    """Returns 0 if the object was read back unchanged."""
     bucket, body = f"helm-test-{secrets.token_hex(8)}", secrets.token_bytes(2 << 20)
     request("PUT", f"/{bucket}")
     try:

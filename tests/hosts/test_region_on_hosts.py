@@ -169,8 +169,8 @@ def test_clients_speak_tls_with_hosts_that_one_of_them_watches(deployment: Deplo
 def test_admin_commands_need_no_options_on_a_host_with_tls(deployment: Deployment) -> None:
     terminal, ssh = deployment.terminal, f"ssh -F FILE {deployment.host['eu-1']}"
 
-    assert "leader" in terminal.type(f"{ssh} sudo rucket cluster status").out
-    assert "root" in terminal.type(f"{ssh} rucket admin user list").out
+    assert "leader" in terminal.type(f"{ssh} rucket cluster status").out
+    assert "ACCESS KEYS" in terminal.type(f"{ssh} rucket admin user list").out
     refused = terminal.type(f"{ssh} runuser -u nobody -- rucket cluster status", expect=2).err
     assert "Run the command with sudo" in refused
 

@@ -17,6 +17,7 @@ from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.connection import call
 from rucket_platform.hosts.neighbours import LOST_HOSTS, how_to_replace
 from rucket_platform.hosts.nodes import HostNodes, HostObservation, HostPlan
+from rucket_platform.invocation import command
 from rucket_platform.provider.change_classes import ChangeClass, node_properties
 from rucket_platform.provider.host_properties import host_of, lost_hosts
 from rucket_platform.provider.leaving import leave_others
@@ -125,7 +126,7 @@ class HostNodeKind:
             self._nodes.remove(plan, delete_data=state["data"] == DataRemoval.DELETE)
         except HostUnreachable as error:
             raise ResourceRefused(
-                f"{error}. If it never comes back: {LOST_HOSTS}={plan.host.name} make up"
+                f"{error}. If it never comes back: {LOST_HOSTS}={plan.host.name} {command('up')}"
             ) from error
 
     def _leave(self, plan: HostPlan, *, is_lost: bool) -> None:

@@ -18,6 +18,7 @@ from rucket_platform.errors import ResourceRefused, SubstrateError
 from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.connection import call
 from rucket_platform.hosts.neighbours import LOST_HOSTS
+from rucket_platform.invocation import command
 from rucket_platform.provider.credentials import generated_pair, given_pair
 from rucket_platform.provider.end_of_replication import REGIONS
 from rucket_platform.provider.host_properties import host_of, lost_hosts
@@ -178,7 +179,8 @@ def _require_hosts(state: Properties, inputs: Properties) -> None:
         if host != after and host not in lost_hosts():
             raise ResourceRefused(
                 f"node {name} has its data on host {host}. If that one never comes back, have "
-                f"others fill {after}: {LOST_HOSTS}={host} make up. Else declare a node of another "
+                f"others fill {after}: {LOST_HOSTS}={host} {command('up')}. "
+                f"Else declare a node of another "
                 f"name on {after}, `up`, and take {name} away"
             )
 

@@ -1,7 +1,7 @@
-"""Tells the container engine whether the server lives: exit code 0 or 1.
+"""The container's health check. Exits with 0 if the server is live, and with 1 otherwise.
 
-Standard library only, and little of it: it runs every few seconds. It looks where the server
-listens in the environment, then in /etc/rucket/rucket.toml, as the server does itself.
+The script runs every few seconds, so it imports only a small part of the standard library. Like the
+server, it takes the listen address from the environment or else from /etc/rucket/rucket.toml.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _SETTINGS = Path("/etc/rucket/rucket.toml")
 _DEFAULT_BIND = "127.0.0.1:9000"
 _TIMEOUT_S = 4.0
 _REQUEST = b"GET /minio/health/live HTTP/1.0\r\nHost: localhost\r\n\r\n"
-# Listening everywhere means that loopback answers.
+# A server that binds a wildcard address is reachable on loopback.
 _LOOPBACK = {"0.0.0.0": "127.0.0.1", "::": "::1"}
 
 
@@ -27,7 +27,7 @@ def _setting(server: dict[str, object], key: str) -> str | None:
 
 
 def main() -> int:
-    """Ask once."""
+    """Probe the server once and return the exit code."""
     try:
         content = _SETTINGS.read_bytes()
         text = content.decode(json.detect_encoding(content)).replace("\r", "\n")
@@ -53,7 +53,7 @@ def main() -> int:
 def _in_tls(plain: socket.socket) -> socket.socket:
     import ssl  # noqa: PLC0415 -- takes longer than all the rest, and is seldom needed
 
-    # Whose certificate it is doesn't matter: this connection never leaves the container.
+    # Skip certificate verification, because this connection never leaves the container.
     return ssl._create_unverified_context().wrap_socket(plain)  # noqa: SLF001
 
 

@@ -1,8 +1,9 @@
-"""Prints the Python that Rucket is to run on: this one, or the system's where that is quicker.
+"""Prints the Python interpreter to use: the current interpreter, or the system's if it is faster.
 
-What distributions and python.org's images ship is compiled with profile-guided optimisation; what
-pyenv compiles isn't, unless it is told to. A request then takes a fifth more CPU time
-(docs/operations/sizing.md). Runs before there is an environment: with the standard library alone.
+Distribution packages and the official Python images are built with profile-guided optimization. By
+default, pyenv builds are not, and need about 20% more CPU time per request (see
+docs/operations/sizing.md). This script runs before the virtual environment exists, so it uses only
+the standard library.
 """
 
 from __future__ import annotations
@@ -16,12 +17,12 @@ _CAN_BE_USED = "import ensurepip, sys, venv; sys.exit(sys.version_info < (3, 11)
 
 
 def choose_python(present: str, build_options: str, system: str = SYSTEM_PYTHON) -> str:
-    """The one to make an environment of.
+    """Return the interpreter from which to create the virtual environment.
 
     Args:
-        present: an interpreter that was found by its name.
-        build_options: what it was compiled with, as its ``configure`` was called.
-        system: the distribution's.
+        present: The interpreter that was found by name.
+        build_options: The ``configure`` arguments that `present` was built with.
+        system: The distribution's interpreter.
     """
     if "--enable-optimizations" in build_options:
         return present

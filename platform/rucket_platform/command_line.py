@@ -1,4 +1,4 @@
-"""How the command of a kit ends: its exit code, its last words, and what an interrupt does."""
+"""Exit codes, error reporting and signal handling for the test harness commands."""
 
 from __future__ import annotations
 
@@ -21,13 +21,14 @@ _SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 class ExitCode(IntEnum):
-    """What a pipeline learns.
+    """The exit code of a test harness.
 
     Attributes:
-        PASSED: What was judged is as it should be.
-        FAILED: It was judged, and isn't.
-        UNJUDGED: It could not be judged: a wrong word, no server, a kit that failed itself.
-        INTERRUPTED: Somebody ended it, as shells tell of Ctrl-C.
+        PASSED: All checks passed.
+        FAILED: At least one check failed.
+        UNJUDGED: There is no result, for example because of an invalid argument, an unreachable
+            server or a bug in the harness.
+        INTERRUPTED: The run was interrupted. Shells use the same code for Ctrl-C.
     """
 
     PASSED = 0
@@ -37,10 +38,9 @@ class ExitCode(IntEnum):
 
 
 def run_command(parser: argparse.ArgumentParser, arguments: Sequence[str] | None) -> ExitCode:
-    """Carry out the command that `arguments` name: the function that the parser set as `run`.
+    """Parse `arguments` and call the function that the parser sets as `run`.
 
-    The first interrupt (Ctrl-C, or the end of the terminal or of the pipeline) lets everything
-    that is open be put right; further ones change nothing about that.
+    The first SIGINT, SIGTERM or SIGHUP starts the cleanup. Further signals do not interrupt it.
     """
     options = parser.parse_args(arguments)
     before = {number: signal.signal(number, _interrupt) for number in _SIGNALS}
@@ -66,7 +66,7 @@ def run_command(parser: argparse.ArgumentParser, arguments: Sequence[str] | None
 
 @contextmanager
 def interrupts_deferred() -> Iterator[None]:
-    """Let the block come to its end; an interrupt meanwhile comes right after it."""
+    """Defer SIGINT, SIGTERM and SIGHUP until the block has finished."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return
@@ -86,7 +86,7 @@ def interrupts_deferred() -> Iterator[None]:
 
 
 def positive(text: str) -> int:
-    """An option's value that is at least 1."""
+    """Parse an option value as a positive integer."""
     number = int(text)
     if number < 1:
         raise argparse.ArgumentTypeError("at least 1")

@@ -1,42 +1,40 @@
-"""Every error that this package raises on purpose.
+"""The exceptions that this package raises.
 
-```
-PlatformError                 what went wrong and what to do, in one readable text
-├── TopologyError             the stack file is wrong; `path` names the key
-├── UnreadableFile            a file that people write isn't text, or isn't TOML; names the line
-├── ToolError                 a pinned tool can't be had
-├── WaitTimeout               a condition did not come true in time
-├── ServerUnreachable         a region's endpoint doesn't answer
-├── AdminApiError             the server refused an admin request; `status`, `code`
-├── SubstrateError            a node can't be run
-│   ├── PortInUse             names the port and who holds it
-│   ├── HostUnreachable       a host doesn't answer by SSH, or lets nobody in
-│   │   ├── HostOff           it is switched off or cut off from the network
-│   │   └── HostKeyUnknown    its key is not the one that is known, or none is
-│   └── NodeStartFailed       carries the exit code and the node's last log lines
-├── EngineUnavailable         no container engine answers
-├── ImageError                the container image can't be built
-├── TargetError               what is to be judged can't be: no answer, wrong keys, a bad users file
-├── FaultError                something could not be broken, or mended again, on purpose
-├── ReportError               a report can't be written where it should go
-├── FrontError                the one endpoint of several regions can't be served
-├── ResourceRefused           a Pulumi resource can't be made, changed or removed as asked
-└── StackError                the environment of a stack is broken (passphrase, lock, no stack yet)
-```
+PlatformError            base class, with a message that explains what to do
+├── TopologyError        the stack file is invalid
+├── UnreadableFile       a user-edited file is not valid text or TOML
+├── ToolError            a pinned tool is unavailable
+├── WaitTimeout          a condition was not met in time
+├── ServerUnreachable    a region's endpoint does not respond
+├── AdminApiError        the server refused an admin request
+├── SubstrateError       a node cannot be run, observed or stopped
+│   ├── PortInUse        another process uses a required port
+│   ├── HostUnreachable  the SSH connection or login failed
+│   │   ├── HostOff         the host is switched off or disconnected
+│   │   └── HostKeyUnknown  the host's key is unknown or has changed
+│   └── NodeStartFailed  a node exited or did not become ready
+├── EngineUnavailable    no container engine responds
+├── ImageError           the container image cannot be built
+├── TargetError          the server under test is unusable
+├── FaultError           a fault could not be injected or cleared
+├── ReportError          a report cannot be written
+├── FrontError           the load balancer cannot start
+├── ResourceRefused      a Pulumi resource cannot be created, updated or deleted
+└── StackError           a stack is missing, locked or otherwise unusable
 """
 
 from __future__ import annotations
 
 
 class PlatformError(Exception):
-    """Base of the tree; its text is meant for the person at the terminal."""
+    """The base class of all platform errors. The message is shown to the user as it is."""
 
 
 class TopologyError(PlatformError):
-    """The declared topology is wrong.
+    """The declared topology is invalid.
 
     Attributes:
-        path: The bad key, as in `regions[0].nodes[1].port`.
+        path: The invalid key, such as `regions[0].nodes[1].port`.
     """
 
     def __init__(self, path: str, reason: str) -> None:
@@ -46,19 +44,19 @@ class TopologyError(PlatformError):
 
 
 class UnreadableFile(PlatformError):
-    """A file that people write isn't text, or isn't TOML; the text says what to save it as."""
+    """A user-edited file is not valid text or TOML. The message explains how to fix it."""
 
 
 class ToolError(PlatformError):
-    """A pinned tool can't be had; the text says what to install."""
+    """A pinned tool is unavailable. The message explains what to install."""
 
 
 class WaitTimeout(PlatformError):
-    """A condition did not come true in time."""
+    """A condition was not met in time."""
 
 
 class ServerUnreachable(PlatformError):
-    """Nothing answers at a region's endpoint."""
+    """A region's endpoint does not respond."""
 
 
 class AdminApiError(PlatformError):
@@ -75,14 +73,14 @@ class AdminApiError(PlatformError):
 
 
 class SubstrateError(PlatformError):
-    """A node can't be run, observed or stopped."""
+    """A node cannot be run, observed or stopped."""
 
 
 class PortInUse(SubstrateError):
-    """A port that a node needs is taken.
+    """A port that a node needs is already in use.
 
     Attributes:
-        holder: Who holds it, as far as this user may know.
+        holder: The process that uses the port, as far as the current user can determine.
     """
 
     def __init__(self, address: str, port: int, holder: str) -> None:
@@ -95,7 +93,7 @@ class PortInUse(SubstrateError):
 
 
 class HostUnreachable(SubstrateError):
-    """A host doesn't answer by SSH, or lets nobody in; the text says what to do."""
+    """The SSH connection or login to a host failed. The message explains what to do."""
 
 
 class HostOff(HostUnreachable):
@@ -103,15 +101,15 @@ class HostOff(HostUnreachable):
 
 
 class HostKeyUnknown(HostUnreachable):
-    """A host has another key than is known of it, or none is; the text says what to do."""
+    """A host's SSH key is unknown or has changed. The message explains what to do."""
 
 
 class NodeStartFailed(SubstrateError):
-    """A node did not come up.
+    """A node exited during startup or did not become ready in time.
 
     Attributes:
-        exit_code: What the process exited with; None if it had to be stopped.
-        log_tail: Its last log lines, oldest first.
+        exit_code: The process's exit code, or None if it had to be stopped.
+        log_tail: The last lines of the node's log, oldest first.
     """
 
     def __init__(
@@ -124,7 +122,7 @@ class NodeStartFailed(SubstrateError):
 
 
 class EngineUnavailable(PlatformError):
-    """No container engine answers."""
+    """No container engine responds."""
 
     def __init__(self, address: str, reason: str) -> None:
         super().__init__(
@@ -134,28 +132,28 @@ class EngineUnavailable(PlatformError):
 
 
 class ImageError(PlatformError):
-    """The container image can't be built; carries the last words of what failed."""
+    """The container image cannot be built. The message includes the failing tool's output."""
 
 
 class TargetError(PlatformError):
-    """What is to be judged can't be; the text says what to mend."""
+    """The server under test is unusable. The message explains what to fix."""
 
 
 class FaultError(PlatformError):
-    """Something could not be broken, or mended again, on purpose."""
+    """A fault could not be injected or cleared."""
 
 
 class ReportError(PlatformError):
-    """A report can't be written where it should go."""
+    """A report cannot be written to its destination."""
 
 
 class FrontError(PlatformError):
-    """The one endpoint of several regions can't be served; the text says what to change."""
+    """The load balancer cannot start. The message explains what to change."""
 
 
 class ResourceRefused(PlatformError):
-    """A resource can't be made, changed or removed as asked; the text says why."""
+    """A resource cannot be created, updated or deleted as requested. The message explains why."""
 
 
 class StackError(PlatformError):
-    """The environment of a stack is broken; the text says how to mend it."""
+    """A stack is missing, locked or otherwise unusable. The message explains how to fix it."""

@@ -1,4 +1,4 @@
-"""Waiting for a condition, with a limit and a reason."""
+"""Polls for a condition with a timeout."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ def wait_until(condition: Callable[[], bool], *, timeout_s: float, what: str) ->
     """Return as soon as `condition` holds.
 
     Args:
-        condition: Asked again and again, at growing intervals.
-        timeout_s: When to give up.
-        what: Completes "waited N s for …".
+        condition: The check to poll, at increasing intervals.
+        timeout_s: The maximum time to wait.
+        what: Completes the error message "waited N s for …".
 
     Raises:
-        WaitTimeout: It did not hold in time.
+        WaitTimeout: The condition was not met in time.
     """
     deadline = time.monotonic() + timeout_s
     pause_s = _FIRST_PAUSE_S

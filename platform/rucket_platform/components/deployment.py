@@ -1,4 +1,4 @@
-"""`rucket:platform:Deployment`: all regions of a topology, and what they have in common."""
+"""`rucket:platform:Deployment`: all regions of a topology and their shared resources."""
 
 from __future__ import annotations
 
@@ -52,17 +52,16 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class DeploymentArgs:
-    """What to deploy, and where its files go.
+    """The arguments of a `Deployment`.
 
     Attributes:
-        topology: Validated.
-        directory: Holds a directory per region; absolute.
-        command: The server's executable with leading arguments.
-        release: What hosts run, if nodes run on hosts.
-        addresses: Where hosts are reached that other resources make, by their names in the
-            topology.
-        names: By which clients reach nodes, such as that of a load balancer that another resource
-            makes; certificates of the deployment's own authority have them besides `tls.names`.
+        topology: A validated topology.
+        directory: The absolute path under which each region gets a directory.
+        command: The server's executable and leading arguments.
+        release: The release to run, if the nodes run on hosts.
+        addresses: The addresses of hosts that other resources create, by host name.
+        names: Additional DNS names for the nodes, such as a load balancer's name. Certificates
+            from the deployment's CA include them along with `tls.names`.
     """
 
     topology: Topology
@@ -74,14 +73,13 @@ class DeploymentArgs:
 
 
 class Deployment(pulumi.ComponentResource):
-    """Regions, which replicate if the topology says so, and one endpoint for all of them.
+    """A set of regions, with optional replication, load balancing and monitoring.
 
     Attributes:
-        regions: Each region's outputs, by its name.
-        endpoint: The URL that leads to whichever region is well, on the first host that has it;
-            None unless it is declared.
-        monitoring: Where `prometheus` and, if it is installed, `grafana` are, and the `tunnel` that
-            leads to them on a host; None likewise.
+        regions: The outputs of each region, by name.
+        endpoint: The URL of the load balancer (on its first host), or None if none is declared.
+        monitoring: The `prometheus` URL, the `grafana` URL if Grafana is installed, and the SSH
+            `tunnel` command if they run on a host. None if monitoring is not declared.
     """
 
     regions: dict[str, dict[str, pulumi.Input[Any]]]
@@ -145,7 +143,7 @@ class Deployment(pulumi.ComponentResource):
         return {name: region.outputs for name, region in made.items()}
 
     def _create_from_here(self) -> dict[str, dict[str, pulumi.Input[Any]]]:
-        """As processes or containers of this machine, or in Kubernetes: secrets are kept here."""
+        """Create regions that run locally or in Kubernetes. Their secrets are stored locally."""
         topology = self._args.topology
         shared = self._create_replication() if topology.replicate else None
         made: dict[str, Region] = {}
@@ -236,7 +234,7 @@ class Deployment(pulumi.ComponentResource):
             return []
         told = [region.name for region in topology.regions if is_told_clients(region, topology)]
         args = EndpointArgs(
-            # No region is called so.
+            # The underscore prevents a clash with a region name.
             directory=str(self._args.directory / "_endpoint"),
             bind=topology.bind,
             port=port,
@@ -258,13 +256,13 @@ class Deployment(pulumi.ComponentResource):
                 host=properties_of(topology.host_named(name), self._args.addresses),
                 release=self._args.release,
             )
-            # One after another, so that clients find one that isn't restarting.
+            # Update the load balancers in sequence, so that clients always find a running instance.
             after = pulumi.ResourceOptions(parent=self, depends_on=[self._check, *endpoints[-1:]])
             endpoints.append(Endpoint(f"{self._name}-endpoint-{name}", on_host, after))
         return endpoints
 
     def _addresses_of_endpoints(self) -> list[pulumi.Input[str]]:
-        """TLS ends at the nodes, so that their certificates have to name these."""
+        """Return the load balancers' addresses, which the nodes' certificates must include."""
         return [
             properties_of(self._args.topology.host_named(name), self._args.addresses)["address"]
             for name in self._args.topology.endpoint_hosts
@@ -277,7 +275,7 @@ class Deployment(pulumi.ComponentResource):
             f"{self._name}-monitoring",
             MonitoringArgs(
                 stack=self._name,
-                # No region is called so.
+                # The underscore prevents a clash with a region name.
                 directory=str(self._args.directory / "_monitoring"),
                 port=declared.port,
                 grafana_port=declared.grafana_port,

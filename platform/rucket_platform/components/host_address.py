@@ -1,6 +1,6 @@
-"""Hosts whose addresses other resources decide, as those of a cloud do.
+"""Supports hosts whose addresses are outputs of other resources, such as cloud instances.
 
-The topology names such hosts. Their addresses are outputs, which a preview doesn't know until the
+The topology declares these hosts by name. Their addresses are unknown in a preview until the
 machines exist.
 """
 
@@ -24,20 +24,20 @@ _Result = TypeVar("_Result")
 
 @dataclass(frozen=True, slots=True)
 class HostAddress:
-    """Where a host is reached; see `topology.Host`."""
+    """The addresses and SSH key of a host. See `topology.Host`."""
 
     address: pulumi.Input[str]
     private_address: pulumi.Input[str] | None = None
     host_key: pulumi.Input[str] | None = None
 
     def properties(self) -> dict[str, pulumi.Input[str]]:
-        """Those that are given."""
+        """Return the fields that are set."""
         values = {key: getattr(self, key) for key in HostAddress.__dataclass_fields__}
         return {key: value for key, value in values.items() if value is not None}
 
 
 def properties_of(host: Host, addresses: Mapping[str, HostAddress]) -> dict[str, Any]:
-    """A host as the provider is told of it, with the address that it gets in `addresses`."""
+    """Return a host's provider properties, with any overrides from `addresses`."""
     decided = addresses.get(host.name)
     return {**host_properties(host), **({} if decided is None else decided.properties())}
 
@@ -48,9 +48,9 @@ def with_addresses(
     hosts: Iterable[str | None],
     work: Callable[[Topology], _Result],
 ) -> _Result | pulumi.Output[_Result]:
-    """Do `work` on the topology once the addresses of `hosts` are known.
+    """Call `work` with the topology once the addresses of `hosts` are known.
 
-    That is at once where the topology has them all.
+    The call is immediate if none of these addresses comes from another resource.
     """
     awaited = {
         name: addresses[name].properties()
@@ -69,7 +69,7 @@ def _addressed(topology: Topology, found: Mapping[str, dict[str, Any]]) -> Topol
 
 
 def merged_tables(*parts: pulumi.Input[Mapping[str, Any]]) -> pulumi.Input[dict[str, Any]]:
-    """One table of several, the last ones first in rank, as soon as all are known."""
+    """Merge mappings once all are known. Later mappings take precedence."""
     known = [part for part in parts if isinstance(part, Mapping)]
     if len(known) == len(parts):
         return _merged(known)
@@ -81,7 +81,7 @@ def _merged(parts: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
 
 
 def tell_unknown(addresses: Mapping[str, HostAddress]) -> None:
-    """Say in a preview which hosts can't be looked at yet."""
+    """Log which hosts a preview cannot check because they have no address yet."""
     outputs = {name: pulumi.Output.from_input(one.address) for name, one in addresses.items()}
 
     async def tell() -> list[str]:
@@ -93,5 +93,5 @@ def tell_unknown(addresses: Mapping[str, HostAddress]) -> None:
             )
         return unknown
 
-    # As an output, so that the program doesn't end before it is said.
+    # Registering an output keeps the program running until the message is logged.
     pulumi.Output.all(tell())

@@ -50,11 +50,11 @@ class HostsArgs:
     """The hosts of a deployment.
 
     Attributes:
-        stack: Whose they are.
-        release: What they run.
-        topology: Which nodes they have.
-        addresses: Of those that other resources make, by their names.
-        is_rollback: Whether the release isn't that of this checkout, but an earlier one.
+        stack: The stack that owns the hosts.
+        release: The release to run.
+        topology: The topology that assigns nodes to the hosts.
+        addresses: The addresses of hosts that other resources create, by host name.
+        is_rollback: Whether `release` is an earlier release rather than the installed release.
     """
 
     stack: str
@@ -64,24 +64,24 @@ class HostsArgs:
     is_rollback: bool = False
 
     def properties_of(self, node: Node) -> dict[str, Any]:
-        """The host that `node` runs on, as the provider is told of it."""
+        """Return the provider properties of the host that runs `node`."""
         return properties_of(self.topology.host_of(node), self.addresses)
 
     def with_addresses(
         self, nodes: Iterable[Node], work: Callable[[Topology], _Result]
     ) -> _Result | pulumi.Output[_Result]:
-        """Do `work` on the topology once the addresses of the hosts of `nodes` are known."""
+        """Call `work` with the topology once the addresses of the nodes' hosts are known."""
         hosts = [node.host for node in nodes]
         return with_addresses(self.topology, self.addresses, hosts, work)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HostRegionArgs(RegionArgs):
-    """A region on hosts; `directory`, `command` and `image` mean nothing there.
+    """The arguments of a region on hosts. `directory`, `command` and `image` are ignored.
 
     Attributes:
-        hosts: Those of the deployment.
-        check: What nodes wait for.
+        hosts: The hosts of the deployment.
+        check: The preflight check that all nodes depend on.
     """
 
     hosts: HostsArgs
@@ -89,7 +89,7 @@ class HostRegionArgs(RegionArgs):
 
 
 class HostRegion(Region):
-    """One region, on hosts."""
+    """A region whose nodes run on hosts."""
 
     _args: HostRegionArgs
 
@@ -166,7 +166,7 @@ class HostRegion(Region):
 
 
 def create_check(hosts: HostsArgs, opts: pulumi.ResourceOptions) -> HostCheck:
-    """Declare what all hosts need before any node changes."""
+    """Declare the preflight check that all hosts must pass before any node changes."""
     all_nodes = [node for region in hosts.topology.regions for node in region.nodes]
     nodes = [
         {
@@ -179,14 +179,14 @@ def create_check(hosts: HostsArgs, opts: pulumi.ResourceOptions) -> HostCheck:
         for region in hosts.topology.regions
         for node, described in zip(region.nodes, _nodes(hosts, (region,)), strict=True)
     ]
-    # Machines that this `up` makes are there before they answer.
+    # A newly created machine needs time to boot before it accepts SSH connections.
     boot_timeout_s = _BOOT_TIMEOUT_S if hosts.addresses else None
     args = HostCheckArgs(hosts.stack, hosts.release, nodes, boot_timeout_s)
     return HostCheck("hosts", args, opts)
 
 
 def create_shared_secrets(hosts: HostsArgs, opts: pulumi.ResourceOptions) -> SharedArgs:
-    """Declare what regions that replicate have in common."""
+    """Declare the secrets that replicating regions share."""
     args = HostSecretsArgs(
         hosts.stack,
         GEO,
@@ -216,8 +216,9 @@ def _nodes(hosts: HostsArgs, regions: tuple[topology.Region, ...]) -> list[dict[
 
 
 def _storage(declared: Mapping[str, Any], hosts: HostsArgs) -> dict[str, Any]:
-    """Have an upgrade wait for `make finish`, unless the stack file says otherwise. An earlier
-    release may not know the setting.
+    """Return the `[storage]` settings, with manual finalization of upgrades by default.
+
+    A rollback omits this default, because the earlier release may not support the setting.
     """
     usual = {} if hosts.is_rollback else {"finish_upgrades": "manual"}
     return {**usual, **declared}
@@ -240,7 +241,7 @@ def _root_disk_paths(node: topology.Node) -> list[str]:
 
 
 def _further_directories(region: topology.Region, node: topology.Node) -> dict[str, Any]:
-    """Return what the host check needs to check all disks, without any secret setting."""
+    """Return the disk settings that the host check needs, excluding all secrets."""
     target = region.settings_of(node).get("backup", {}).get("target")
     sections = {"storage": device_settings(node), "backup": {"target": target} if target else {}}
     described = {

@@ -1,4 +1,4 @@
-"""Regions whose nodes are pods of Kubernetes."""
+"""Regions whose nodes run as Kubernetes pods."""
 
 from __future__ import annotations
 
@@ -25,16 +25,18 @@ if TYPE_CHECKING:
     from rucket_platform.components.host_region import HostsArgs
 
 IMAGE: Final = "RUCKET_PODS_IMAGE"
-"""The variable by which `make rollback` names another image than the stack file does."""
+"""The environment variable with which a rollback overrides the stack file's image."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KubernetesRegionArgs(RegionArgs):
-    """A region in Kubernetes; `directory` has its credentials, and `command` means nothing there.
+    """The arguments of a region in Kubernetes.
+
+    `directory` holds only the region's credentials, and `command` is ignored.
 
     Attributes:
-        topology: All regions, whether they replicate or not.
-        hosts: Those of other regions; None where all are in Kubernetes.
+        topology: The whole topology, whether or not its regions replicate.
+        hosts: The hosts of the other regions, or None if all regions run in Kubernetes.
     """
 
     topology: topology.Topology
@@ -42,7 +44,7 @@ class KubernetesRegionArgs(RegionArgs):
 
 
 class KubernetesRegion(Region):
-    """One region, by the Helm chart in `infra/charts/rucket`."""
+    """A region that is deployed with the Helm chart in `infra/charts/rucket`."""
 
     _args: KubernetesRegionArgs
 
@@ -77,7 +79,7 @@ class KubernetesRegion(Region):
         return self._args.region.kubernetes
 
     def _values(self) -> dict[str, Any]:
-        """Those of the chart that the stack file says in its own words."""
+        """Return the chart values that are derived from fields of the stack file."""
         region, pods, secrets = self._args.region, self._pods, self._credentials
         assert isinstance(secrets, Credentials)
         repository, tag = _image(str(self._args.image))
@@ -108,7 +110,11 @@ class KubernetesRegion(Region):
         return values
 
     def _monitoring(self) -> dict[str, Any]:
-        """Alerts and dashboards are for all regions: one release has them in each Kubernetes."""
+        """Return the monitoring values.
+
+        Alerts and dashboards cover all regions, so only the first release in each Kubernetes
+        cluster installs them.
+        """
         first = next(
             region
             for region in self._args.topology.regions
@@ -129,7 +135,10 @@ class KubernetesRegion(Region):
         return hosts.with_addresses(nodes, addresses_of_regions)
 
     def _service_for_regions(self, pods: topology.Pods) -> dict[str, Any]:
-        """Neither hosts nor another Kubernetes reach the addresses of one's own Services."""
+        """Return the replication Service's values.
+
+        Hosts and other Kubernetes clusters cannot reach a cluster IP, so they need a load balancer.
+        """
         asked: Any = pods.values
         for key in ("geo", "service", "type"):
             asked = asked.get(key) if isinstance(asked, Mapping) else None
@@ -139,7 +148,7 @@ class KubernetesRegion(Region):
 
 
 def merged(values: Mapping[str, Any], over: Mapping[str, Any]) -> dict[str, Any]:
-    """`values` with those of `over` in their places; tables merge."""
+    """Return `values` with `over` merged into it recursively."""
     result = dict(values)
     for key, value in over.items():
         below = result.get(key)
@@ -151,6 +160,6 @@ def merged(values: Mapping[str, Any], over: Mapping[str, Any]) -> dict[str, Any]
 
 
 def _image(image: str) -> tuple[str, str]:
-    """Repository and tag; a colon before a slash is that of a port."""
+    """Split an image into repository and tag. A colon before a slash introduces a port."""
     repository, colon, tag = image.rpartition(":")
     return (repository, tag) if colon and "/" not in tag else (image, "latest")

@@ -1,4 +1,4 @@
-"""Where the regions in Kubernetes are, for the resource that regions have in common."""
+"""Describes the location of each Kubernetes region for the shared replication resource."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 
 
 def places_of_pods(topology: Topology) -> dict[str, dict[str, Any]]:
-    """By the names of the regions. One that leaves the stack file is found by it."""
+    """Return the locations by region name. The state keeps them to find a removed region."""
     return {
         region.name: {
             "namespace": region.kubernetes.namespace,

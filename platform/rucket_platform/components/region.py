@@ -1,4 +1,4 @@
-"""`rucket:platform:Region`: the nodes of a region and what lives in it."""
+"""`rucket:platform:Region`: the nodes, buckets and users of a region."""
 
 from __future__ import annotations
 
@@ -41,11 +41,11 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class SharedArgs:
-    """What regions that replicate have in common.
+    """The resources that replicating regions share.
 
     Attributes:
-        replication: Their secret, and root credentials for those that have none yet.
-        topology: All of them.
+        replication: The replication secret, and the root credentials for new regions.
+        topology: The topology that contains all the regions.
     """
 
     replication: Replication | HostSecrets
@@ -54,20 +54,20 @@ class SharedArgs:
 
 @dataclass(frozen=True, slots=True)
 class RegionArgs:
-    """What a region is made of.
+    """The arguments of a `Region`.
 
     Attributes:
-        region: Its part of the topology.
-        directory: Where its nodes keep their files; absolute.
-        command: The server's executable with leading arguments.
-        bind: The address that its nodes listen on.
-        data: What destroying it does with its data.
-        start_timeout_s: How long a node may take until it is ready.
-        image: The container image that its nodes run from, if they do.
-        deployment: What it has in common with regions that it replicates with.
-        certificates: By what clients know its nodes; None for plain HTTP.
-        regions: The names of all regions that are deployed with it, its own among them.
-        proxies: What its nodes' `[server]` says of proxies before them, besides what is declared.
+        region: The region's part of the topology.
+        directory: The absolute path under which the nodes keep their files.
+        command: The server's executable and leading arguments.
+        bind: The address that the nodes listen on.
+        data: What happens to the data when the region is destroyed.
+        start_timeout_s: The maximum time for a node to become ready.
+        image: The container image, if the nodes run in containers.
+        deployment: The resources shared with other regions, if the region replicates.
+        certificates: The nodes' TLS certificates, or None for plain HTTP.
+        regions: The names of all regions in the deployment, including this region.
+        proxies: The derived proxy settings to merge into each node's `[server]` section.
     """
 
     region: topology.Region
@@ -84,13 +84,14 @@ class RegionArgs:
 
 
 class Region(pulumi.ComponentResource):
-    """One region.
+    """A region and its resources.
 
     Attributes:
-        outputs: `endpoints`, `access_key_id`, `secret_access_key`, `metrics`, `users` where some
-            are declared, and `authority` where one has to be told of.
-        guarded: The resources that the deployment's `RemovalGuard` depends on. Nodes refuse their
-            own removal and are left out, so that `pulumi state delete` still accepts them.
+        outputs: `endpoints`, `access_key_id`, `secret_access_key` and `metrics`. Also `users`
+            if any are declared, and `authority` if clients need a CA certificate.
+        guarded: The resources that the deployment's `RemovalGuard` depends on. Nodes refuse
+            their own removal and are left out, so that `pulumi state delete` still accepts
+            them.
     """
 
     outputs: dict[str, pulumi.Input[Any]]
@@ -118,7 +119,7 @@ class Region(pulumi.ComponentResource):
         self.register_outputs(self.outputs)
 
     def _place(self) -> dict[str, Any]:
-        """Outputs that say where its nodes are, besides their endpoints."""
+        """Return any additional outputs that describe where the nodes run."""
         return {}
 
     def _credentials_args(self) -> CredentialsArgs:
@@ -160,7 +161,7 @@ class Region(pulumi.ComponentResource):
                 directory=str(directory),
                 region=args.region.name,
                 node=node.name,
-                # In a container the image says what runs.
+                # A container's image determines its command.
                 command=list(args.command) if args.image is None else [],
                 image=args.image,
                 bind=args.bind,
@@ -189,7 +190,7 @@ class Region(pulumi.ComponentResource):
         return {} if certificates is None else {"authority": certificates.authority}
 
     def _sections(self, node: topology.Node) -> dict[str, pulumi.Input[dict[str, Any]]]:
-        """The declared settings and, where it has any, who its proxies, members and regions are."""
+        """Return the node's declared settings plus the derived proxy, cluster and geo settings."""
         region = self._args.region
         sections: dict[str, pulumi.Input[dict[str, Any]]] = dict(region.settings_of(node))
         if self._args.proxies is not None:
@@ -221,7 +222,7 @@ class Region(pulumi.ComponentResource):
         }
 
     def _create_contents(self) -> dict[str, Any]:
-        """Create buckets, users and access keys; return the users' outputs."""
+        """Create the buckets, users and access keys, and return the users' outputs."""
         region = self._args.region
         if not region.buckets and not region.users:
             return {}
@@ -299,8 +300,8 @@ class Region(pulumi.ComponentResource):
         return pulumi.Output.all(*others).apply(" ".join) if others else None
 
     def _content(self, provider: RegionProvider) -> pulumi.ResourceOptions:
-        # What lives in a node's data goes, or stays, with the node: destroying a region must
-        # neither empty buckets whose data is kept nor fail because they hold objects.
+        # Buckets and users share the fate of the node's data. Destroying a region must neither
+        # empty buckets whose data is kept nor fail because they contain objects.
         return pulumi.ResourceOptions(
             parent=self,
             provider=provider,
@@ -313,12 +314,12 @@ class Region(pulumi.ComponentResource):
 
 
 def _staying(opts: pulumi.ResourceOptions) -> pulumi.ResourceOptions:
-    """For what another region declares as well: it is one and the same, and stays for that one."""
+    """Retain a bucket or user on deletion, because a replicating region also declares it."""
     return pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(retain_on_delete=True))
 
 
 def _with_users(value: Any, canonical_ids: Mapping[str, Any]) -> Any:
-    """A bucket's settings with the canonical ids of the users that they name."""
+    """Replace the user references in a bucket's settings with canonical IDs."""
     if isinstance(value, CanonicalIdOf):
         return canonical_ids[value.user]
     if isinstance(value, list):

@@ -1,6 +1,6 @@
-"""What every host has to have before anything changes on any of them.
+"""Preflight checks that every host must pass before any host is changed.
 
-All are looked at at once, and all that is missing is told in one message.
+All hosts are checked concurrently, and all problems are reported in a single message.
 """
 
 from __future__ import annotations
@@ -35,15 +35,15 @@ _Result = TypeVar("_Result")
 
 @dataclass(frozen=True, slots=True)
 class HostNeeds:
-    """What a node needs of its host.
+    """A node's requirements on its host.
 
     Attributes:
-        host: Where it runs.
-        owner: `stack`, `region` and `node`: whose host it is.
-        data_dir: Where its data lies.
-        ports: Where it listens.
-        reaches: Host and port of all that it talks to.
-        directories: Everything that it writes to.
+        host: The host that runs the node.
+        owner: The `stack`, `region` and `node` that own the host.
+        data_dir: The node's data directory.
+        ports: The ports that the node listens on.
+        reaches: The host and port of every peer that the node connects to.
+        directories: All directories that the node writes to.
     """
 
     host: Host
@@ -56,7 +56,7 @@ class HostNeeds:
 
 @dataclass(frozen=True, slots=True)
 class HostFacts:
-    """A host's facts, and this machine's time of the request and of the response."""
+    """A host's facts, and the local times at which they were requested and received."""
 
     host: Host
     facts: messages.Facts
@@ -65,7 +65,7 @@ class HostFacts:
 
 
 def wait_for_boot(needs: Sequence[HostNeeds], timeout_s: float) -> None:
-    """Give hosts that were made just now the time to answer; `look` says why others don't."""
+    """Wait for newly created hosts to boot. `look` reports any that remain unreachable."""
     deadline_s = time.monotonic() + timeout_s
 
     def wait(one: HostNeeds) -> None:
@@ -73,7 +73,8 @@ def wait_for_boot(needs: Sequence[HostNeeds], timeout_s: float) -> None:
             try:
                 _facts(one)
             except HostUnreachable as error:
-                # A declared key comes to the host while it boots; others wait for a person.
+                # A declared key is installed during boot. An undeclared key needs the user's
+                # approval.
                 if isinstance(error, HostKeyUnknown) and one.host.host_key is None:
                     return
                 time.sleep(_BOOT_PAUSE_S)
@@ -86,10 +87,10 @@ def wait_for_boot(needs: Sequence[HostNeeds], timeout_s: float) -> None:
 def look(
     needs: Sequence[HostNeeds], may_be_off: Collection[Host] = ()
 ) -> tuple[list[HostFacts], list[str]]:
-    """Ask all hosts at once. Return their facts, and the errors of the hosts that failed.
+    """Query all hosts concurrently. Return their facts and the errors of the hosts that failed.
 
     Args:
-        may_be_off: Hosts for which being off is no error, provided that any other host responds.
+        may_be_off: Hosts that are allowed to be off, provided that some other host responds.
     """
     answers = on_all(_facts, needs)
     found = [one for one in answers if isinstance(one, HostFacts)]
@@ -104,7 +105,7 @@ def look(
 def find_problems(
     needs: Sequence[HostNeeds], found: Sequence[HostFacts], release: str
 ) -> list[str]:
-    """List what the hosts lack to run `release`."""
+    """List the problems that prevent the hosts from running `release`."""
     owners = {one.host.name: one for one in needs}
     problems = [
         f"host {one.host.name} ({one.host.address}): {problem}"
@@ -115,7 +116,7 @@ def find_problems(
 
 
 def find_warnings(found: Sequence[HostFacts]) -> list[str]:
-    """List what does not stop a deployment but may be a mistake."""
+    """List possible mistakes that do not stop a deployment."""
     return [
         f"host {one.host.name} ({one.host.address}): {warning}"
         for one in found
@@ -124,7 +125,7 @@ def find_warnings(found: Sequence[HostFacts]) -> list[str]:
 
 
 def find_blocked_ports(needs: Sequence[HostNeeds]) -> list[str]:
-    """Have each host try to reach all that its node will talk to; name both ends of what fails."""
+    """Test the connections from each host to its peers, and list both ends of each failure."""
     names = {
         address: one.host.name
         for one in needs
@@ -153,7 +154,7 @@ def find_blocked_ports(needs: Sequence[HostNeeds]) -> list[str]:
 def on_all(
     work: Callable[[HostNeeds], _Result], needs: Sequence[HostNeeds]
 ) -> list[_Result | SubstrateError]:
-    """Do `work` for all at once; where it fails, the error stands in place of the result."""
+    """Run `work` for all hosts concurrently. A failed host yields its error as the result."""
 
     def attempt(one: HostNeeds) -> _Result | SubstrateError:
         try:
@@ -200,7 +201,7 @@ def _problems(facts: messages.Facts, needs: HostNeeds, release: str) -> Iterator
     programs_bytes, data_bytes = facts["free_bytes"].values()
     if release not in facts["releases"] and programs_bytes < _PROGRAMS_BYTES_MIN:
         yield _lack_of_room("/opt/rucket", programs_bytes, _PROGRAMS_BYTES_MIN)
-    # A full disk is no reason not to change a node that has data: that may be what helps.
+    # Allow changes to an existing node with a full disk, because the change may be the fix.
     if owner is None and data_bytes < _DATA_BYTES_MIN:
         yield _lack_of_room(needs.data_dir, data_bytes, _DATA_BYTES_MIN)
 
@@ -221,7 +222,7 @@ def _same_machines(found: Iterable[HostFacts]) -> Iterator[str]:
 
 
 def _deviating_clocks(found: Sequence[HostFacts]) -> Iterator[str]:
-    """Clocks that are apart from most others for certain, however long the answers took."""
+    """Report hosts whose clocks differ from most other hosts by more than latency can explain."""
     for one in found:
         others = [other for other in found if other != one]
         apart_s = [gap_s for other in others if (gap_s := _gap_s(one, other))]
@@ -235,9 +236,9 @@ def _deviating_clocks(found: Sequence[HostFacts]) -> Iterator[str]:
 
 
 def _gap_s(one: HostFacts, other: HostFacts) -> float:
-    """How far the clock of one host is ahead of another's at least; 0 where that may be little.
+    """Return the minimum offset of a host's clock from another's, or 0 if within tolerance.
 
-    Either was read at some time between question and answer.
+    Each clock was read at some point between the request and the response.
     """
     ahead_s: float = (one.facts["clock_s"] - one.answered_s) - (
         other.facts["clock_s"] - other.asked_s

@@ -58,8 +58,8 @@ _DROPPED_LOGINS = (
 _START = (
     "import sys; f=sys.stdin.buffer; exec(compile(f.read(int(f.readline())), 'rucket', 'exec'))"
 )
-# Python has to be where the server's user finds it, too: not in somebody's home.
-# The first output, an empty line, reports that the login has succeeded.
+# Search only system directories, because the server's user must be able to run this Python. The
+# first output, an empty line, reports that the login has succeeded.
 _FIND_RUNTIME = """
 echo
 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
@@ -103,9 +103,9 @@ def call(
     """Run an operation of the agent on a host.
 
     Args:
-        host: Where it runs.
-        operation: One of `agent/messages.py`.
-        request: Its arguments.
+        host: The host to run the operation on.
+        operation: An operation from `agent/messages.py`.
+        request: The operation's arguments.
         content: A file to send after the request.
 
     Raises:
@@ -147,7 +147,7 @@ def listening(host: Host, ports: list[int]) -> Iterator[None]:
 
 
 def command(host: Host) -> list[str]:
-    """The `ssh` of a person who wants to get there."""
+    """Return the `ssh` command with which a user would log in to the host."""
     words = shlex.split(os.environ.get("RUCKET_SSH") or "ssh")
     if host.port is not None:
         words += ["-p", str(host.port)]
@@ -247,7 +247,7 @@ def _started(host: Host, script: str) -> Iterator[tuple[subprocess.Popen[bytes],
         for option in (*_OPTIONS, f"ControlPath={_sockets()}/%C", *_host_key_options(host))
         for part in ("-o", option)
     ]
-    # A file: the connection that is kept would hold a pipe open.
+    # Use a file, because the persistent master connection would keep a pipe open.
     with tempfile.TemporaryFile() as errors:
         try:
             process = subprocess.Popen(
@@ -281,7 +281,7 @@ def _remote_command(host: Host, script: str) -> str:
 
 
 class _ErrorOutput:
-    """What OpenSSH and the host wrote to standard error."""
+    """The standard error output of OpenSSH and the remote command."""
 
     def __init__(self, file: IO[bytes]) -> None:
         self._file = file
@@ -303,7 +303,7 @@ def _answer(host: Host, code: int, out: bytes, lines: list[str]) -> dict[str, An
         kind = HostUnreachable if "Permission denied" in " ".join(lines) else HostOff
         kind = HostKeyUnknown if _is_about_key(lines) else kind
         raise kind(f"{title}: {_reason(host, lines)}")
-    # What a login shell may have said comes first.
+    # Use the last line, because a login shell may print text before the response.
     last = out.splitlines()[-1:]
     try:
         answer = dict(json.loads(last[0]))
@@ -353,7 +353,7 @@ def _reason(host: Host, lines: list[str]) -> str:
 
 
 def _host_key_options(host: Host) -> tuple[str, ...]:
-    """Have OpenSSH accept the declared key and no other."""
+    """Return the OpenSSH options that accept only the host's declared key."""
     if host.host_key is None:
         return ()
     file = _sockets() / f"{hashlib.sha256(host.host_key.encode()).hexdigest()}.known"
@@ -370,7 +370,7 @@ def _host_key_options(host: Host) -> tuple[str, ...]:
 
 
 def _sockets() -> Path:
-    """Where OpenSSH keeps the sockets of its connections: a short path that is ours alone."""
+    """Return a private directory with a short path for OpenSSH's control sockets."""
     directory = Path(os.environ.get("XDG_RUNTIME_DIR") or "/tmp") / f"rucket-ssh-{os.getuid()}"
     directory.mkdir(mode=0o700, exist_ok=True)
     found = directory.lstat()

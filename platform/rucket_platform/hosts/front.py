@@ -1,4 +1,4 @@
-"""The front of a deployment, which leads clients to a region that is well, on its hosts."""
+"""Runs a deployment's load balancer as a systemd service on its hosts."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ _NAME = "front"
 
 
 class HostFronts:
-    """Runs fronts where `plan.host` says. Every method may be repeated."""
+    """Runs the load balancer on `plan.host`. All methods are idempotent."""
 
     def ensure(self, plan: FrontPlan) -> tuple[NodeStatus, int | None]:
-        """Make the front run exactly as planned; leave it alone if it does.
+        """Start or restart the load balancer unless it is already running as planned.
 
         Raises:
-            SubstrateError: The host can't be reached, or the front wasn't ready in time.
+            SubstrateError: The host is unreachable, or the load balancer was not ready in time.
         """
         assert plan.host is not None
         request: messages.StartServicesRequest = {
@@ -39,7 +39,7 @@ class HostFronts:
         return NodeStatus(found[_NAME]), None
 
     def observe(self, plan: FrontPlan) -> tuple[NodeStatus, int | None]:
-        """Tell whether it runs as planned."""
+        """Return whether the load balancer is running as planned."""
         assert plan.host is not None
         request: messages.ObserveServicesRequest = {
             "place": str(FRONT),
@@ -52,7 +52,7 @@ class HostFronts:
         return NodeStatus(found.get(_NAME, NodeStatus.DEAD)), None
 
     def remove(self, plan: FrontPlan) -> None:
-        """Stop it."""
+        """Stop and remove the load balancer."""
         assert plan.host is not None
         request: messages.RemoveServicesRequest = {
             "place": str(FRONT),
@@ -72,7 +72,7 @@ def _service(plan: FrontPlan) -> messages.Service:
         "arguments": plan.arguments,
         "texts": {},
         "port": plan.port,
-        # It passes this on to a node, so that it is ready when one is.
+        # The load balancer forwards this check to a node, so it passes once a node is ready.
         "health": health_url(join_address(plan.bind, plan.port), has_tls=has_tls),
         "digest": "",
     }

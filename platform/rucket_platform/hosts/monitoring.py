@@ -1,4 +1,4 @@
-"""Prometheus and Grafana of a deployment, as services of a host's systemd."""
+"""Runs a deployment's Prometheus and Grafana as systemd services on a host."""
 
 from __future__ import annotations
 
@@ -31,13 +31,14 @@ _STATES = Path("/var/lib")
 
 
 class HostMonitoring:
-    """Runs them where `plan.host` says. Every method may be repeated."""
+    """Runs the monitoring services on `plan.host`. All methods are idempotent."""
 
     def ensure(self, plan: MonitoringPlan) -> MonitoringView:
-        """Make both run exactly as planned; leave alone what does.
+        """Start or restart each service that is not running as planned.
 
         Raises:
-            SubstrateError: The host can't be reached, has no Prometheus, or one wasn't ready.
+            SubstrateError: The host is unreachable or lacks Prometheus, or a service was not ready
+                in time.
         """
         assert plan.host is not None
         request: messages.StartServicesRequest = {
@@ -49,7 +50,7 @@ class HostMonitoring:
         return _view(plan, found)
 
     def observe(self, plan: MonitoringPlan) -> MonitoringView:
-        """Look at both; the worse of them says how they are."""
+        """Check both services and report the worse status."""
         assert plan.host is not None
         try:
             found = call(
@@ -62,7 +63,7 @@ class HostMonitoring:
         return _view(plan, found)
 
     def remove(self, plan: MonitoringPlan) -> None:
-        """Stop both; what Prometheus has recorded stays unless told otherwise."""
+        """Stop both services. Recorded metrics are kept unless `plan.deletes_data` is set."""
         assert plan.host is not None
         names = [service["name"] for service in _services(plan)]
         request: messages.RemoveServicesRequest = {
@@ -113,7 +114,7 @@ def _service(
 
 
 def _view(plan: MonitoringPlan, found: Mapping[str, str]) -> MonitoringView:
-    """Args: `found` has how each is that is installed."""
+    """Build the view from `found`, which holds the status of each installed service."""
     assert plan.host is not None
     ports = {"prometheus": plan.port, "grafana": plan.grafana_port}
     ssh, *rest = command(plan.host)

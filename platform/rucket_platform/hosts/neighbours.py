@@ -54,12 +54,12 @@ class HostTransport(httpx.BaseTransport):
 
 
 class HostNeighbours:
-    """The `Neighbours` on hosts.
+    """Implements `Neighbours` for nodes on hosts.
 
     Args:
         hosts: The host of each node, by the node's name.
         own: The node that is being changed. A failure to read its settings is raised, because
-            empty settings would make it look like a new node that needs no care.
+            empty settings would make it look like a new node that needs no safety checks.
     """
 
     def __init__(
@@ -120,7 +120,7 @@ class HostNeighbours:
         return self.region_lock()
 
     def stop_turns(self) -> None:
-        """Deny a turn to all further nodes of the stack, because this node has failed."""
+        """Halt the rolling update of the stack, because this node has failed."""
         self._turns.stopped[self._stack] = f"{self._region}/{self._own}"
 
     def _owner(self, name: str) -> messages.Owner:
@@ -140,7 +140,7 @@ class HostNeighbours:
 
 
 def how_to_replace(host: Host) -> str:
-    """The sentence that says how to proceed without a host."""
+    """Return advice on how to proceed without an unreachable host."""
     return (
         "Switch the host on. If it will not return, give its node another `host` or remove the "
         f"node, and run `up` with {LOST_HOSTS}={host.name} in the environment."

@@ -1,4 +1,4 @@
-"""Nodes on hosts, each a service of its host's systemd."""
+"""Runs nodes as systemd services on hosts."""
 
 from __future__ import annotations
 
@@ -35,13 +35,13 @@ _HEALTH_PATIENCE_S = 30.0
 
 @dataclass(frozen=True, slots=True)
 class HostPlan:
-    """A node on a host as it shall be.
+    """The desired state of a node on a host.
 
     Attributes:
-        stack: The stack that it belongs to.
-        node: What it shall be; its directory is that of its settings on the host.
-        release: What it runs.
-        hosts: Those of all nodes of its region, by their names, its own among them.
+        stack: The stack that owns the node.
+        node: The node's plan. Its `directory` is the settings directory on the host.
+        release: The release to run.
+        hosts: The hosts of all nodes in the region by node name, including this node.
         root_disk_paths: The devices that the stack file allows on the root disk.
     """
 
@@ -53,12 +53,12 @@ class HostPlan:
 
     @property
     def host(self) -> Host:
-        """Where it runs."""
+        """The host that runs this node."""
         return self.hosts[self.node.name]
 
     @property
     def health(self) -> str:
-        """Where the host itself asks whether it is ready."""
+        """The URL of the readiness check, as seen from the host itself."""
         settings, has_tls = self.node.settings, self.node.certificate is not None
         return health_url(join_address(settings.bind, settings.port), has_tls=has_tls)
 
@@ -70,11 +70,13 @@ class HostPlan:
 
     @property
     def devices(self) -> list[str]:
-        """The paths of its further disks."""
+        """The paths of the node's additional blob devices."""
         return [one["path"] for one in self.directories if one["role"] == "blobs"]
 
     def unit(self, engine: str | None = None) -> str:
-        """Its systemd unit, for a host on which `engine` provides Python."""
+        """Render the systemd unit. `engine` is the container engine that provides Python, if
+        any.
+        """
         settings = self.node.settings
         return render_unit(
             settings.data_dir, engine, settings.sections, has_low_ports=has_low_ports(settings)
@@ -82,24 +84,24 @@ class HostPlan:
 
     @property
     def digest(self) -> str:
-        """Of all that it runs with."""
-        # How its host runs it is told by the unit there.
+        """A hash of the node's settings, unit and release."""
+        # The engine is left out, because the unit file on the host already reflects it.
         texts = (render(self.node.settings), self.unit(), self.release)
         return hashlib.sha256("\0".join(texts).encode()).hexdigest()
 
     def owner(self, node: str | None = None) -> dict[str, str]:
-        """How its host, or that of another node of its region, knows whose it is."""
+        """Return the ownership record of this node, or of another node in the same region."""
         return {"stack": self.stack, "region": self.node.region, "node": node or self.node.name}
 
 
 @dataclass(frozen=True, slots=True)
 class HostObservation:
-    """A node on a host as it is.
+    """The observed state of a node on a host.
 
     Attributes:
-        seen: As of any node.
-        release: What runs; None where nothing does.
-        used_bytes: What its data takes, where that was asked for.
+        seen: The state that all substrates report.
+        release: The current release, or None if there is none.
+        used_bytes: The disk usage of the node's data, if it was requested.
     """
 
     seen: Observation
@@ -108,7 +110,7 @@ class HostObservation:
 
 
 class HostNodes:
-    """Runs nodes on hosts. Every method may be repeated, also after it was cut off at any point.
+    """Runs nodes on hosts. All methods are idempotent and can be retried after an interruption.
 
     Args:
         turns: Shared with the stack's regions in Kubernetes, if it has any.
@@ -118,11 +120,11 @@ class HostNodes:
         self._turns = turns or RestartTurns()
 
     def ensure(self, plan: HostPlan) -> HostObservation:
-        """Make the node run exactly as planned; leave it alone if it does.
+        """Start or restart the node unless it is already running as planned.
 
         Raises:
-            SubstrateError: Its host can't be reached, others of its region aren't well, or it
-                wasn't ready in time, or isn't well with a new certificate.
+            SubstrateError: The host is unreachable, the node's peers are unhealthy, or the node did
+                not become ready with its new settings or certificate.
         """
         neighbours = self.neighbours(plan)
         if plan.node.certificate is not None:
@@ -148,7 +150,7 @@ class HostNodes:
         return HostNeighbours(plan.stack, plan.node.region, plan.hosts, self._turns, plan.node.name)
 
     def observe(self, plan: HostPlan, *, with_size: bool = False) -> HostObservation:
-        """Look at the node without touching it; with `with_size`, at all of its files."""
+        """Read the node's state without changing it. `with_size` also measures its disk usage."""
         try:
             found = _observe(plan, with_size=with_size)
         except HostUnreachable:
@@ -158,10 +160,10 @@ class HostNodes:
         return HostObservation(seen, found["release"], found["used_bytes"])
 
     def remove(self, plan: HostPlan, *, delete_data: bool) -> None:
-        """End the node; keep its data and settings unless told otherwise.
+        """Stop the node. Its data and settings are kept unless `delete_data` is set.
 
         Raises:
-            SubstrateError: Its host can't be reached.
+            SubstrateError: The host is unreachable.
         """
         request: messages.RemoveRequest = {
             "owner": plan.owner(),
@@ -267,7 +269,7 @@ def _observe(plan: HostPlan, *, with_size: bool = False) -> messages.NodeState:
 
 
 def _certify(plan: HostPlan, certificate: Certificate, neighbours: HostNeighbours) -> None:
-    """Give the node its certificate; in its turn if that changes what clients are shown."""
+    """Install the node's certificate. Replacing a live certificate waits for the node's turn."""
     request: messages.CertifyRequest = {
         "owner": plan.owner(),
         "certificate": certificate.certificate,

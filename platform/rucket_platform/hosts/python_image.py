@@ -1,6 +1,7 @@
-"""Python for hosts that have none that fits, but podman or Docker: an image, as a file.
+"""Provides a Python container image for hosts that have podman or Docker but no suitable Python.
 
-The container engine of this machine has it, or gets it; hosts are sent it, and need no registry.
+The local container engine pulls the image and saves it to a file. The file is sent to the hosts, so
+they need no registry access.
 """
 
 from __future__ import annotations
@@ -18,21 +19,23 @@ from rucket_platform.installation import user_cache
 from rucket_platform.invocation import command
 
 IMAGE = "RUCKET_PYTHON_IMAGE"
-"""Names another image, or the file that `docker save` or `podman save` has made of one."""
+"""The environment variable that selects another image, or a file from `docker save` or `podman
+save`.
+"""
 
 _DEFAULT = "python:3.11-slim"
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
-_LOCK = threading.Lock()  # hosts that lack it ask for it at once
+_LOCK = threading.Lock()  # Several hosts may request the image concurrently.
 
 
 def image_archive(machine: str) -> Path:
-    """The file with the image for a host.
+    """Return the path of an image archive for a host.
 
     Args:
-        machine: As the host calls its architecture.
+        machine: The host's architecture, as reported by `uname -m`.
 
     Raises:
-        SubstrateError: It can't be had; the text says how to give it.
+        SubstrateError: The image is unavailable. The message explains how to supply it.
     """
     name = os.environ.get(IMAGE) or _DEFAULT
     if Path(name).is_file():

@@ -1,4 +1,4 @@
-"""Reboots hosts, as a new kernel needs it, while the other nodes of their region go on."""
+"""Reboots a host, for example after a kernel update, while the rest of its region keeps serving."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def _wait_for_return(plan: HostPlan, boot_id: str) -> None:
         nonlocal trouble
         try:
             found = call(plan.host, messages.FACTS, messages.FactsRequest(ports=[], data_dir="/"))
-        except SubstrateError as error:  # one that goes down, or comes up, may fail in any way
+        except SubstrateError as error:  # A rebooting host can fail in any way.
             trouble = f" ({error})"
             return False
         trouble = ""

@@ -1,12 +1,11 @@
-"""Rucket as it is copied to hosts: one archive for each Python version and architecture.
+"""Builds the release archives for hosts, one for each Python version and architecture.
 
-```
-~/.cache/rucket/releases/
-├── dependencies-<digest>/    kept until the lock changes
-└── <release>/cp311-x86_64.tar.gz
-    bin/rucket, bin/rucket-front    without their first line, which names the host's Python
-    app/, site/   Rucket with its front, and what both depend on
-```
+    ~/.cache/rucket/releases/
+    ├── dependencies-<digest>/    cached until the lock file changes
+    └── <release>/cp311-x86_64.tar.gz
+        bin/rucket, bin/rucket-front    launchers, to which the host adds a shebang line
+        app/, site/                     the server, the load balancer and their dependencies
+
 A release is named after its version and a digest of its contents. A checkout and a wheel of the
 same commit therefore deploy the same release.
 """
@@ -33,7 +32,9 @@ from rucket_platform.resources import package_directory, product_version, resour
 from rucket_platform.substrates.neighbours import locked
 
 RELEASE = "RUCKET_RELEASE"
-"""Names a release that hosts have already, to be run instead of the installed one."""
+"""The environment variable that selects a release already on the hosts instead of the local
+release.
+"""
 
 _UNUSED_ARCHIVE_LIFETIME_S = 3600
 _DIGEST_LENGTH = 10
@@ -51,7 +52,7 @@ from {module} import main
 sys.exit(main())
 '''
 _PROGRAMS = {"rucket": "rucket.cli.main", "rucket-front": "rucket_platform.front.__main__"}
-# Of `rucket_platform`: what the front runs of, and nothing that the server doesn't depend on.
+# The modules that the load balancer needs. They may use only the server's dependencies.
 _FRONT = ("__init__.py", "errors.py", "command_line.py", "clients/health.py", "front/*.py")
 
 
@@ -70,15 +71,15 @@ def release_name() -> str:
 
 
 def build_archive(release: str, machine: str, python_version: tuple[int, int]) -> Path:
-    """Return the archive for hosts of a kind; it is made if it isn't there yet.
+    """Return the archive for an architecture and Python version, building it if necessary.
 
     Args:
-        release: `release_name()`.
-        machine: As the host calls its architecture.
-        python_version: Of the host's Python.
+        release: The result of `release_name()`.
+        machine: The host's architecture, such as `x86_64`.
+        python_version: The host's Python version.
 
     Raises:
-        ImageError: Something can't be installed; carries the installer's last words.
+        ImageError: An installation failed. The message includes the end of pip's output.
     """
     releases = user_cache() / "releases"
     archive = releases / release / f"cp{python_version[0]}{python_version[1]}-{machine}.tar.gz"
@@ -131,7 +132,7 @@ def _front_modules() -> dict[str, Path]:
 
 
 def _dependencies(draft: Path, machine: str, python_version: tuple[int, int]) -> Path:
-    """The folder with what Rucket depends on; it is made if it isn't there yet."""
+    """Return the directory with Rucket's dependencies, installing them if necessary."""
     lock = resource(_LOCK)
     wanted = f"{machine} {python_version} {sys.version_info[:2]}\n{lock.read_text()}"
     name = f"dependencies-{hashlib.sha256(wanted.encode()).hexdigest()[:_DIGEST_LENGTH]}"

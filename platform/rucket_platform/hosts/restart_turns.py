@@ -1,4 +1,4 @@
-"""Whose turn it is to restart, among a deployment's nodes on hosts and regions in Kubernetes."""
+"""Serializes the restarts of a deployment's nodes on hosts and its regions in Kubernetes."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ if TYPE_CHECKING:
 
 
 class RestartTurns:
-    """One node at a time, region after region.
+    """A lock that lets one node restart at a time, region by region.
 
     Attributes:
-        stopped: By stack, a node that isn't well after its turn.
+        stopped: For each stack whose rolling update has halted, the node that failed.
     """
 
     def __init__(self) -> None:
@@ -27,15 +27,15 @@ class RestartTurns:
 
     @property
     def waiting_count(self) -> int:
-        """How many nodes wait for their turn."""
+        """The number of nodes that are waiting to restart."""
         with self._turn:
             return self._waiting.total()
 
     @contextmanager
     def take(self, region: tuple[str, str]) -> Iterator[None]:
-        """Wait for the turn of a node of `region`, which ends with the block.
+        """Wait until a node of `region` may restart, and hold the lock during the block.
 
-        Nodes of the region that had the last turn come first.
+        Nodes of the region that held the lock last have priority.
         """
 
         def is_next() -> bool:

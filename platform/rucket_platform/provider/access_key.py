@@ -1,8 +1,8 @@
-"""`rucket:platform:AccessKey`: an access key of a user; its id is `USER/ACCESS_KEY_ID`.
+"""`rucket:platform:AccessKey`: a user's access key. The resource ID is `USER/ACCESS_KEY_ID`.
 
-Both halves derive from the region's root secret, the user and the key's number. So creating one
-a second time, after an interrupted run or on kept data, gives the same key instead of leaving a
-working one behind that nobody knows of. Another number gives another key: that is how to rotate.
+The key ID and the secret are derived from the region's root secret, the user name and the key's
+number. Creating the key again, after an interrupted run or on kept data, therefore yields the same
+key and leaves no orphaned key behind. To rotate a key, use a different number.
 """
 
 from __future__ import annotations
@@ -38,24 +38,24 @@ class AccessKeyKind:
         self._connection = connection
 
     def check(self, inputs: Properties) -> dict[str, str]:
-        """Nothing can be wrong beyond a missing input."""
+        """Accept all inputs. Missing inputs are detected elsewhere."""
         del inputs
         return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
-        """Another user or number is another key."""
+        """Replace the key if its user or number changes."""
         if state.get("number") is None:
-            # An imported key has no number; declaring one for it changes nothing.
+            # An imported key has no number, and declaring a number for it changes nothing.
             return dict.fromkeys(changed(("user",), state, inputs), Effect.REPLACE)
         return dict.fromkeys(changed(("user", "number"), state, inputs), Effect.REPLACE)
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
-        """Predict; the key isn't known before the region's credentials are."""
+        """Predict the state. A new key is unknown until the region's credentials are known."""
         keys = ("access_key_id", "secret_access_key")
         return {**inputs, **{key: state.get(key, UNKNOWN) for key in keys}}
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
-        """Give the user its key, unless it has it already."""
+        """Add the key to the user unless it already exists."""
         connection = require_connection(self._connection)
         admin = AdminClient(connection)
         user = inputs["user"]
@@ -72,9 +72,9 @@ class AccessKeyKind:
         }
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
-        """Look whether it is there; a region that is down keeps what was known.
+        """Check that the key exists. If the region is down, keep the recorded state.
 
-        The server never shows a secret again, so an imported key has none.
+        The server never reveals a secret again, so an imported key has no secret.
         """
         user, access_key_id = _split(resource_id)
         try:
@@ -90,12 +90,12 @@ class AccessKeyKind:
         return Found({"user": user, "access_key_id": access_key_id}, {"user": user})
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
-        """Nothing about a key changes in place but what we know of it."""
+        """Record the new inputs. The key itself never changes in place."""
         del resource_id
         return {**state, **inputs}
 
     def delete(self, resource_id: str, state: Properties) -> None:
-        """Take the key away."""
+        """Delete the key."""
         del state
         user, access_key_id = _split(resource_id)
         admin = AdminClient(require_connection(self._connection))
@@ -106,16 +106,17 @@ def _give(admin: AdminClient, user: str, key: AccessKeyPair) -> None:
     try:
         admin.create_access_key(user, key)
     except AdminApiError:
-        # The same one may have come from another region meanwhile.
+        # The same key may have just been replicated from another region.
         record = admin.find_user(user)
         if record is None or key.access_key_id not in record.access_key_ids:
             raise
 
 
 def _derived(connection: Connection, user: str, number: int) -> AccessKeyPair:
-    """The first pair whose secret no command line takes for an option.
+    """Derive a key pair, skipping secrets that start with `-` and would be parsed as options.
 
-    Its id differs from that of a pair passed over, which an earlier release may have made.
+    Each attempt also has a different key ID, because an earlier release may have created the
+    skipped pair.
     """
 
     def digest(half: str, attempt: int) -> bytes:

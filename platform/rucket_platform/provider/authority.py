@@ -1,4 +1,4 @@
-"""An authority of a deployment's own, and the certificates that it issues. Source: RFC 5280."""
+"""A deployment's private certificate authority (CA) and its certificates. Source: RFC 5280."""
 
 from __future__ import annotations
 
@@ -24,21 +24,22 @@ _CLOCKS_APART = dt.timedelta(hours=1)
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """A certificate and its key, both in PEM."""
+    """A certificate and its private key in PEM format."""
 
     certificate: str
     key: str = field(repr=False)
 
 
 def make_authority(title: str) -> Identity:
-    """Make an authority that nobody trusts yet."""
+    """Create a self-signed CA."""
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, title)])
     return _authority(name, ec.generate_private_key(ec.SECP256R1()))
 
 
 def renew_authority(before: Identity) -> Identity:
-    """Give an authority a new certificate. As name and key stay, clients that have the one before
-    trust what it issues from now on.
+    """Issue a new CA certificate with the same name and key.
+
+    Clients that trust the previous CA certificate also trust the certificates issued afterwards.
     """
     return _authority(_read(before.certificate).subject, _private_key(before.key))
 
@@ -54,7 +55,7 @@ def _authority(name: x509.Name, key: ec.EllipticCurvePrivateKey) -> Identity:
 
 
 def issue(authority: Identity, names: Iterable[str]) -> Identity:
-    """Make a certificate for a server that clients reach by any of `names`."""
+    """Issue a server certificate that is valid for `names`."""
     key, signing_key = ec.generate_private_key(ec.SECP256R1()), _private_key(authority.key)
     issuer = _read(authority.certificate)
     listed = list(dict.fromkeys(names))
@@ -73,14 +74,14 @@ def issue(authority: Identity, names: Iterable[str]) -> Identity:
 
 
 def is_due(certificate: str) -> bool:
-    """Tell whether half of its life is over, so that it is time for another one."""
+    """Return whether a certificate is past half of its lifetime and should be renewed."""
     found = _read(certificate)
     half = found.not_valid_before_utc + (found.not_valid_after_utc - found.not_valid_before_utc) / 2
     return dt.datetime.now(dt.UTC) > half
 
 
 def why_unfit(given: Identity, names: Iterable[str]) -> str:
-    """Say why a certificate that somebody has made can't serve at `names`; empty if it can."""
+    """Return why a user-supplied certificate is invalid for `names`, or an empty string."""
     try:
         certificate, key = _read(given.certificate), _any_private_key(given.key)
     except (ValueError, TypeError) as error:

@@ -1,4 +1,4 @@
-"""`rucket:platform:Bucket`: a bucket of a region; its id is its name."""
+"""`rucket:platform:Bucket`: a bucket in a region. The resource ID is the bucket's name."""
 
 from __future__ import annotations
 
@@ -31,23 +31,23 @@ class BucketKind:
         self._connection = connection
 
     def check(self, inputs: Properties) -> dict[str, str]:
-        """Leave the rules of names to the server."""
+        """Accept all inputs. The server validates bucket names."""
         del inputs
         return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
-        """Another name is another bucket; a setting that is declared no longer is taken away."""
+        """Replace the bucket if its name changes, and update added or removed settings in place."""
         in_place = changed(("force_destroy", *BUCKET_SETTINGS), state, inputs)
         effects = dict.fromkeys(in_place, Effect.UPDATE)
         return effects | dict.fromkeys(changed(("bucket",), state, inputs), Effect.REPLACE)
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
-        """Predict: nothing is computed."""
+        """Predict the state, which equals the inputs."""
         del state
         return dict(inputs)
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
-        """Create it, or take over one of ours: kept data and interrupted runs leave them."""
+        """Create the bucket, or adopt a bucket left by kept data or by an interrupted run."""
         with self._buckets() as buckets:
             if not buckets.exists(inputs["bucket"]):
                 _create(buckets, inputs["bucket"])
@@ -55,7 +55,7 @@ class BucketKind:
         return inputs["bucket"], dict(inputs)
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
-        """Look whether it is there and as declared; a region that is down keeps what was known."""
+        """Read the bucket's declared settings. If the region is down, keep the recorded state."""
         try:
             with self._buckets() as buckets:
                 if not buckets.exists(resource_id):
@@ -69,14 +69,14 @@ class BucketKind:
         return Found({**declared, **seen}, declared)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
-        """Change the settings that differ; `force_destroy` is known to us alone."""
+        """Apply the changed settings. `force_destroy` is stored only in the Pulumi state."""
         changes = {key: inputs.get(key) for key in changed(BUCKET_SETTINGS, state, inputs)}
         with self._buckets() as buckets:
             buckets.configure(resource_id, changes)
         return dict(inputs)
 
     def delete(self, resource_id: str, state: Properties) -> None:
-        """Delete it; one with objects in it only if `force_destroy` says so."""
+        """Delete the bucket. A non-empty bucket is deleted only with `force_destroy`."""
         with self._buckets() as buckets:
             buckets.delete(resource_id, force=bool(state.get("force_destroy")))
 
@@ -88,7 +88,7 @@ def _create(buckets: Buckets, name: str) -> None:
     try:
         buckets.create(name)
     except ResourceRefused:
-        # It may have come from another region meanwhile.
+        # The bucket may have just been replicated from another region.
         if not buckets.exists(name):
             raise
 

@@ -1,9 +1,9 @@
-"""`rucket:platform:Certificates`: by what clients know the nodes of a deployment.
+"""`rucket:platform:Certificates`: the TLS certificates of a deployment's nodes.
 
-Unless a certificate is given, an authority of the deployment's own issues one for each node. The
-key of the authority lives in the stack's encrypted state and nowhere else; a node gets its own
-certificate and key alone. When half of a certificate's life is over, refresh finds it due, and `up`
-issues another one, which nodes load without a restart.
+Unless the user supplies a certificate, a private CA issues a certificate for each node. The CA's
+key exists only in the stack's encrypted state, and each node receives only its own certificate and
+key. Once half of a certificate's lifetime has passed, a refresh marks it as due and `up` renews it.
+Nodes load the new certificate without a restart.
 """
 
 from __future__ import annotations
@@ -30,8 +30,10 @@ _LOOPBACK = ("localhost", "127.0.0.1", "::1")
 
 
 class CertificatesKind:
-    """The certificates of a deployment. `names` has what each node's names, `more_names` what all
-    of them do besides; `issued` has each node's, under the same keys.
+    """Issues and renews the certificates of a deployment.
+
+    The input `names` lists the names of each node, and `more_names` lists the names that all nodes
+    share. The output `issued` holds each node's certificate, under the same keys as `names`.
     """
 
     token = "rucket:platform:Certificates"
@@ -45,49 +47,49 @@ class CertificatesKind:
     desired: Mapping[str, Any] = {"renewal": "not due"}
 
     def check(self, inputs: Properties) -> dict[str, str]:
-        """A certificate that is given has to be one that clients accept."""
+        """Verify that clients would accept a user-supplied certificate."""
         given = _given(inputs)
         if given is None:
             return {}
-        # Those of machines that aren't made yet are judged once they are.
+        # The names of machines that do not exist yet are checked once they are known.
         known = [names for names in inputs["names"].values() if not is_unknown(names)]
         names = dict.fromkeys(name for names in known for name in names[:1])
         reason = why_unfit(given, names)
         return {"given_certificate": reason} if reason else {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
-        """Everything changes in place."""
+        """Update all changed properties in place."""
         keys = ("names", "more_names", "renewal", *_GIVEN)
         return dict.fromkeys(changed(keys, state, inputs), Effect.UPDATE)
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
-        """Predict; what will be issued isn't known yet."""
+        """Predict the state. Certificates that have yet to be issued are unknown."""
         if _given(inputs) is not None:
             return self._ensured(state, inputs)
         known = {key: state.get(key) or UNKNOWN for key in ("authority", "authority_key")}
         return {**inputs, **known, "issued": UNKNOWN}
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
-        """Take what is given, or issue."""
+        """Use the supplied certificate, or issue a certificate for each node."""
         return inputs["stack"], self._ensured({}, inputs)
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
-        """Look whether one is due."""
+        """Check whether any certificate is due for renewal."""
         if not state:
             raise ResourceRefused(f"{resource_id} can't be imported; give tls.certificate and key")
         texts = []
-        if state.get("authority_key") is not None:  # else somebody else renews them
+        if state.get("authority_key") is not None:  # The user renews supplied certificates.
             issued = state["issued"].values()
             texts = [state["authority"], *(one["certificate"] for one in issued)]
         return Found({**state, "renewal": "due" if any(map(is_due, texts)) else "not due"}, inputs)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
-        """Issue what is new or due; all else stays."""
+        """Issue the certificates that are new or due, and keep the rest."""
         del resource_id
         return self._ensured(state, inputs)
 
     def delete(self, resource_id: str, state: Properties) -> None:
-        """The state alone had them."""
+        """Do nothing, because the resource exists only in the state."""
 
     def _ensured(self, state: Properties, inputs: Properties) -> Properties:
         given = _given(inputs)
@@ -121,7 +123,7 @@ def _authority(state: Properties, stack: str) -> Identity:
 
 
 def _issued_before(state: Properties, inputs: Properties) -> dict[str, dict[str, str]]:
-    """Those that still do."""
+    """Return the previously issued certificates that can be reused."""
     if state.get("authority_key") is None or changed(("more_names",), state, inputs):
         return {}
     return {

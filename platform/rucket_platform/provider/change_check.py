@@ -31,7 +31,7 @@ class _RecordKind:
     desired: Mapping[str, Any] = {}
 
     def check(self, inputs: Properties) -> dict[str, str]:
-        """The topology has validated the inputs."""
+        """Accept all inputs, which the topology has validated."""
         del inputs
         return {}
 
@@ -45,7 +45,7 @@ class _RecordKind:
         return "record", dict(inputs)
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
-        """Return what is recorded."""
+        """Return the recorded state."""
         del resource_id
         return Found(state, inputs) if state else None
 
@@ -67,7 +67,7 @@ class ChangeCheckKind(_RecordKind):
         return {}
 
     def delete(self, resource_id: str, state: Properties) -> None:
-        """Nothing exists outside the state."""
+        """Do nothing, because the resource exists only in the state."""
 
 
 class RemovalGuardKind(_RecordKind):
@@ -77,7 +77,7 @@ class RemovalGuardKind(_RecordKind):
     inputs: Mapping[str, bool] = {"regions": True}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
-        """Follow the names of the regions."""
+        """Update the resource when the region names change."""
         return dict.fromkeys(changed(("regions",), state, inputs), Effect.UPDATE)
 
     def delete(self, resource_id: str, state: Properties) -> None:

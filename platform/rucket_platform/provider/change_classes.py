@@ -1,8 +1,8 @@
-"""What changing each field of the stack file does to a running deployment.
+"""Classifies how a change to each field of the stack file affects a running deployment.
 
 The provider follows this table. `data_guard.py` checks every refused row and quotes its text, and
-the node resources restart for the properties of the rolling rows. The manual shows the table:
-`python -m rucket_platform.provider.change_classes` prints it.
+the node resources restart for the properties of the rolling rows. The manual shows the table, which
+`python -m rucket_platform.provider.change_classes` prints.
 """
 
 from __future__ import annotations

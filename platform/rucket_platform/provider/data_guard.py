@@ -1,11 +1,11 @@
 """Refuses the changes that would remove the last copy of a region's data.
 
 The guard is consulted three times. `ChangeCheck` consults it for the whole deployment before any
-resource changes. Each node and Helm release consults it again before it changes and before it is
-deleted, which covers state that has no `ChangeCheck` yet.
+resource changes. Each node and Helm release consults it again before an update and before a
+deletion, which covers state that has no `ChangeCheck` yet.
 
-A recorded layout only says where to look. The guard refuses a change only if the nodes confirm
-that it affects them, so the operator can always undo an edit whose deployment failed.
+A recorded layout only identifies the nodes to inspect. The guard refuses a change only if the nodes
+confirm that it affects them, so the operator can always undo an edit whose deployment failed.
 """
 
 from __future__ import annotations
@@ -38,17 +38,17 @@ _MACHINE = ("name", "address", "port")
 
 
 class DataGuard:
-    """Judges the changes of one engine run. Its checks raise ResourceRefused."""
+    """Checks the changes of a single engine run. A failed check raises `ResourceRefused`."""
 
     def __init__(self, releases: HelmReleases) -> None:
         self._releases = releases
         self._lock = threading.Lock()
         self._declared: dict[str, RegionLayout] = {}
-        # Remembered, because a region can no longer be asked once its first nodes have stopped.
+        # Cached, because a region can no longer be queried once its first nodes have stopped.
         self._empty: set[str] = set()
 
     def may_start_empty(self, region: str) -> bool:
-        """Whether the operator has named the region, or this run has found it without data."""
+        """Whether the operator has given up the region's data, or this run found it empty."""
         return region in lost_regions() or region in self._empty
 
     def check_deployment(
@@ -175,14 +175,14 @@ class DataGuard:
         with self._lock:
             if region.name in self._empty:
                 return False
-            # A place where nothing exists says nothing about the region's data elsewhere.
+            # A location where nothing is deployed proves nothing about the region's data.
             if found.exists and not found.holds_data:
                 self._empty.add(region.name)
             return found.holds_data
 
 
 def how_to_give_up(regions: Collection[str]) -> str:
-    """The sentence that says how the operator names regions."""
+    """Return advice on how the operator can give up the data of `regions`."""
     names = shlex.quote(" ".join(sorted({*regions, *lost_regions()})))
     return f"To give up the data, run `up` with {LOST_REGIONS}={names} in the environment."
 

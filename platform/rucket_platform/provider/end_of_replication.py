@@ -1,6 +1,7 @@
-"""Refuses a change that ends replication and takes regions away at once.
+"""Refuses a change that disables replication and removes regions at the same time.
 
-What regions have in common goes then, and with it the wait until the others have what these have.
+Such a change deletes the shared replication resource, which is responsible for waiting until the
+remaining regions have received the removed regions' data.
 """
 
 from __future__ import annotations
@@ -15,20 +16,21 @@ if TYPE_CHECKING:
     from rucket_platform.provider.properties import Properties
 
 REGIONS = "regions_of_deployment"
-"""The input of a region's credentials that names all regions of its deployment."""
+"""The input of the credentials resource that lists all regions of the deployment."""
 
-_SHARED = "shared_access_key_id"  # regions that replicate have it
+_SHARED = "shared_access_key_id"  # Set only in replicating regions.
 
 
 def require_copies(before: Properties, inputs: Properties) -> dict[str, str]:
-    """Judge the credentials of a region that stays.
+    """Check the credentials resource of a remaining region for an unsafe end of replication.
 
     Args:
-        before: Their inputs as they were declared last; empty for any other resource.
-        inputs: As they are declared now.
+        before: The previous inputs. Resources other than credentials always pass.
+        inputs: The new inputs.
 
     Returns:
-        What is wrong, with no input of its own: a region leaves that this one replicates with.
+        An error under the empty property name if a replicating peer is being removed, or else
+        an empty dict.
     """
     if before.get(_SHARED) is None or inputs.get(_SHARED) is not None:
         return {}

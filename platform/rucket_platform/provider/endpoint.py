@@ -1,4 +1,4 @@
-"""`rucket:platform:Endpoint`: one address that leads to whichever region is well."""
+"""`rucket:platform:Endpoint`: a load balancer that routes clients to a healthy region."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _Seen = tuple[NodeStatus, int | None]
 
 
 class EndpointKind(ServiceKind[FrontPlan, _Seen]):
-    """Endpoints: processes of this machine, or services of hosts."""
+    """Manages a load balancer, which runs as a local process or as a service on a host."""
 
     token = "rucket:platform:Endpoint"
     compared = ("bind", "port", "regions", "release", "proxy_protocol")
@@ -31,29 +31,29 @@ class EndpointKind(ServiceKind[FrontPlan, _Seen]):
     }
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
-        """Predict; a restart gives a pid that nobody knows yet."""
+        """Predict the state. The process ID is unknown if a restart is needed."""
         restarts = not state or bool(changed((*self.compared, "status"), state, inputs))
         return {**inputs, **_address(inputs), "pid": UNKNOWN if restarts else state.get("pid")}
 
     def plan(self, values: Mapping[str, Any]) -> FrontPlan:
-        """What inputs or a recorded state describe."""
+        """Build a plan from inputs or from recorded state."""
         return front_plan(values)
 
     def state(self, inputs: Properties, seen: _Seen) -> Properties:
-        """What is recorded of an endpoint that was looked at."""
+        """Build the state from the inputs and an observation."""
         status, pid = seen
         return {**inputs, **_address(inputs), "status": status.value, "pid": pid}
 
 
 class Fronts(ServicesByPlace[FrontPlan, _Seen]):
-    """What runs endpoints; it answers with their status, and their pid on this machine."""
+    """Runs load balancers, and reports their status and, for a local process, their PID."""
 
     def __init__(self) -> None:
         super().__init__(FrontProcesses(), HostFronts())
 
 
 def front_plan(values: Mapping[str, Any]) -> FrontPlan:
-    """What an endpoint's inputs or recorded state describe."""
+    """Build a load balancer's plan from its inputs or its recorded state."""
     return FrontPlan(
         directory=Path(values["directory"]),
         bind=str(values["bind"]),
@@ -68,7 +68,7 @@ def front_plan(values: Mapping[str, Any]) -> FrontPlan:
 
 
 def _address(inputs: Properties) -> Properties:
-    # TLS ends at the nodes, which all speak it or none.
+    # TLS terminates at the nodes, and either all nodes use it or none do.
     speaks_tls = "=https://" in "".join(map(str, inputs["regions"]))
     if is_unknown(inputs["regions"]) or is_unknown(inputs.get("host")):
         return {"endpoint": UNKNOWN}

@@ -1,4 +1,4 @@
-"""What the provider says while it works: the engine shows it beside the resource."""
+"""Sends the provider's progress messages and warnings to the Pulumi engine for display."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _TIMEOUT_S = 2.0
 
 
 class _Messages:
-    """Of this process, which has one engine or, in tests, none."""
+    """The process's connection to the engine, which is None in tests."""
 
     engine: Any = None
     last = ""
@@ -37,7 +37,7 @@ def connect(engine_address: str) -> None:
 
 
 def tell(text: str) -> None:
-    """Show how far a long step is, in place of what was said before."""
+    """Show a progress message, replacing the previous message."""
     if _Messages.engine is None or text == _Messages.last:
         return
     _Messages.last = text
@@ -50,5 +50,5 @@ def _send(message: engine_pb2.LogRequest) -> None:
     try:
         _Messages.engine.Log(message, timeout=_TIMEOUT_S)
     except grpc.RpcError:
-        # Nothing depends on it.
+        # Messages are informational, so a failure is ignored.
         return

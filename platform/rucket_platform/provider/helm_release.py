@@ -2,13 +2,13 @@
 
 | changed                            | effect                                                    |
 |------------------------------------|-----------------------------------------------------------|
-| region, namespace, context         | replacement, the old one first                            |
-| context, for the same Kubernetes   | in place                                                  |
-| values, endpoint, start_timeout_s  | in place: `helm upgrade`, which restarts what it has to   |
-| status (found by refresh)          | in place: heal                                            |
+| region, namespace, context         | replacement, deleting the old release first               |
+| context, for the same cluster      | in place                                                  |
+| values, endpoint, start_timeout_s  | in place: `helm upgrade` restarts pods as needed          |
+| status (found by refresh)          | in place: repair                                          |
 
-Changes go region after region, and end at one that isn't well afterwards. `image` is that of the
-stack file; the state has the one before as `previous_image`, for `make rollback`.
+Regions are updated in sequence, and the update halts at the first region that fails. `image` is the
+image in the stack file. The state keeps the earlier image as `previous_image` for rollbacks.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _IN_PLACE = ("values", "endpoint", "start_timeout_s", "image")
 
 
 class HelmReleaseKind:
-    """Regions in Kubernetes."""
+    """Manages the Helm release of a region."""
 
     token = "rucket:platform:HelmRelease"
     secrets = frozenset({"secretKey", "clusterSecret", "secret"})
@@ -46,15 +46,16 @@ class HelmReleaseKind:
         self._turns = turns or RestartTurns()
 
     def check(self, inputs: Properties) -> dict[str, str]:
-        """Nothing can be wrong that neither the topology nor the chart judges."""
+        """Accept all inputs, which the topology and the chart validate."""
         del inputs
         return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
-        """Tell what differs from what was declared last, or was found by refresh.
+        """Compare the inputs with the recorded or refreshed state.
 
         Raises:
-            SubstrateError: A new context leads nowhere, which is found before the release goes.
+            SubstrateError: A new context is unreachable. This is detected before the release is
+                deleted.
         """
         effects = dict.fromkeys(changed((*_IN_PLACE, "status"), state, inputs), Effect.UPDATE)
         effects |= dict.fromkeys(changed(_REPLACING, state, inputs), Effect.REPLACE)
@@ -64,14 +65,15 @@ class HelmReleaseKind:
         return effects
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
-        """Predict."""
+        """Predict the state after an install or upgrade."""
         return _updated(state, inputs)
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
-        """Install it, or take over one of that name.
+        """Install the release, or adopt an existing release with the same name.
 
         Raises:
-            HalfMade: That has failed, and the release is there: its pods say why.
+            HalfMade: The installation failed. The release remains, so that its pods can be
+                inspected.
         """
         plan, resource_id = release_plan(inputs), f"{inputs['namespace']}/{inputs['region']}"
         try:
@@ -79,13 +81,13 @@ class HelmReleaseKind:
         except SubstrateError as error:
             if not self._has_failed(plan):
                 raise
-            # An image that never ran well is none to go back to.
+            # An image that never became ready must not become a rollback target.
             state = _state({**inputs, "image": None}, NodeStatus.NOT_READY)
             raise HalfMade(str(error), resource_id, state) from error
         return resource_id, _updated({}, inputs)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
-        """Upgrade it, in its turn."""
+        """Upgrade the release once no other region is restarting."""
         del resource_id
         plan, stack = release_plan(inputs), str(inputs.get("stack", ""))
         with self._turns.take((stack, plan.name)):
@@ -102,19 +104,23 @@ class HelmReleaseKind:
         return _updated(state, inputs)
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
-        """Look whether it is there, and its last upgrade went well."""
+        """Check whether the release exists and its last upgrade succeeded."""
         if not state:
             raise ResourceRefused(f"{resource_id} can't be imported; declare the region instead")
         status = self._releases.status(release_plan(state))
         return None if status is NodeStatus.ABSENT else Found(_state(state, status), inputs)
 
     def delete(self, resource_id: str, state: Properties) -> None:
-        """Uninstall it."""
+        """Uninstall the release."""
         del resource_id
         self._releases.remove(release_plan(state))
 
     def _has_failed(self, plan: ReleasePlan) -> bool:
-        """One that Helm hasn't touched isn't ours; a wrong context would fail later commands."""
+        """Return whether Helm left a failed release behind.
+
+        Nothing else may be recorded. An untouched release is not ours, and an invalid context in
+        the state would break later commands.
+        """
         try:
             return self._releases.status(plan) is NodeStatus.NOT_READY
         except SubstrateError:
@@ -122,7 +128,7 @@ class HelmReleaseKind:
 
 
 def release_plan(inputs: Mapping[str, object]) -> ReleasePlan:
-    """What a release's inputs or recorded state describe."""
+    """Build a release's plan from its inputs or its recorded state."""
     context, values = inputs.get("context"), inputs["values"]
     assert isinstance(values, dict)
     return ReleasePlan(

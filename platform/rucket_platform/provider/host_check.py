@@ -1,7 +1,7 @@
-"""`rucket:platform:HostCheck`: the hosts of a deployment are fit, and have the release.
+"""`rucket:platform:HostCheck`: runs preflight checks on all hosts and installs the release.
 
-All nodes wait for it, so nothing changes on any host before all have been looked at. Only what is
-about to change is checked for ports that are blocked: that takes a moment.
+All nodes depend on this resource, so no host changes until all hosts have been checked. The
+connectivity test is slow, so it runs only when the nodes change.
 """
 
 from __future__ import annotations
@@ -42,10 +42,10 @@ _logger = logging.getLogger(__name__)
 
 
 class HostCheckKind:
-    """What all hosts of a deployment need, and get, before any node changes.
+    """Checks and prepares all hosts of a deployment before any node changes.
 
-    An element of `nodes` has `host`, `region`, `node`, `data_dir`, `ports` and `reaches`. It
-    may have `sections`, the settings that name further directories, and `root_disk_paths`.
+    Each element of `nodes` has `host`, `region`, `node`, `data_dir`, `ports` and `reaches`. It may
+    also have `root_disk_paths` and `sections`, the settings that name additional directories.
     """
 
     token = "rucket:platform:HostCheck"
@@ -57,7 +57,7 @@ class HostCheckKind:
     desired: Mapping[str, Any] = {"hosts": _READY}
 
     def check(self, inputs: Properties) -> dict[str, str]:
-        """Judge what the topology couldn't: the addresses of hosts that are made meanwhile."""
+        """Validate the hosts again, since addresses from other resources bypass topology checks."""
         try:
             for node in _with_known_hosts(inputs)["nodes"]:
                 check_host(host_of(node["host"]), f"hosts.{node['host']['name']}")
@@ -66,24 +66,24 @@ class HostCheckKind:
         return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
-        """Everything changes in place."""
+        """Update all changed properties in place."""
         return dict.fromkeys(changed(("release", "nodes", "hosts"), state, inputs), Effect.UPDATE)
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
-        """Look at the hosts already: a preview that goes well shall not fail as an `up`."""
+        """Check the hosts now, so that a successful preview predicts a successful `up`."""
         return _state(inputs, state, self._require_fit(_with_known_hosts(inputs), state))
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
-        """Check all hosts, and copy the release to those that lack it."""
+        """Check all hosts, and copy the release to the hosts that lack it."""
         return inputs["stack"], self._ensured(inputs, {})
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
-        """The same; the release before is remembered for the way back."""
+        """Like `create`, and record the previous release for a rollback."""
         del resource_id
         return self._ensured(inputs, state)
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
-        """Look whether all hosts answer, and have the release."""
+        """Check whether all hosts are reachable and have the release."""
         if not state:
             raise ResourceRefused(f"{resource_id} can't be imported; declare the hosts instead")
         needs = _needs(inputs)
@@ -93,7 +93,7 @@ class HostCheckKind:
         return Found({**state, "hosts": "; ".join(problems) or _READY}, inputs)
 
     def delete(self, resource_id: str, state: Properties) -> None:
-        """Nodes take away what was copied."""
+        """Do nothing, because removing a node cleans up the releases on its host."""
 
     def _ensured(self, inputs: Properties, state: Properties) -> Properties:
         needs, known = _needs(inputs), _known_hosts(state)
@@ -132,7 +132,7 @@ def _without(off: set[Host], needs: list[HostNeeds]) -> list[HostNeeds]:
 
 
 def _with_known_hosts(inputs: Properties) -> Properties:
-    """Without the nodes whose hosts aren't made yet."""
+    """Return the inputs without the nodes whose hosts do not exist yet."""
     known = [node for node in inputs["nodes"] if not is_unknown(node["host"])]
     return {**inputs, "nodes": [{**node, "reaches": []} for node in known]}
 
@@ -193,10 +193,10 @@ def _refuse(problems: list[str]) -> None:
 
 
 def _state(inputs: Properties, state: Properties, found: list[HostFacts]) -> Properties:
-    """What was declared, and the release that most hosts have run before this one.
+    """Return the inputs plus `previous_release`, the release that most hosts ran before.
 
-    After an upgrade that stopped at a node, that is still the one from before it. Once hosts go
-    back to it, it stays that one: to go back again, as after a failure, goes on with that.
+    After a partial upgrade, this is still the release from before that upgrade. A rollback leaves
+    the value unchanged, so that a failed rollback can be retried.
     """
     known = state.get("previous_release")
     if inputs["release"] == known == os.environ.get(RELEASE):

@@ -1,7 +1,8 @@
-"""`rucket:platform:HostNode`: one server on a host that is reached by SSH.
+"""`rucket:platform:HostNode`: a server on a host that is managed over SSH.
 
-`change_classes.py` says which inputs restart the node. Only another region or name replaces it. If
-its host is off, an update leaves the old inputs in the state, so that a later `up` applies them.
+`change_classes.py` lists the inputs that restart the node. Only a change of region or name replaces
+the node. If the host is off, an update leaves the old inputs in the state, so that a later `up`
+applies the change.
 """
 
 from __future__ import annotations
@@ -50,7 +51,7 @@ _logger = logging.getLogger(__name__)
 
 
 class HostNodeKind:
-    """Nodes on hosts. `hosts` has those of all nodes of the region, by their names."""
+    """Manages a node on a host. The input `hosts` maps every node of the region to its host."""
 
     token = "rucket:platform:HostNode"
     secrets = frozenset({"secret_access_key", "certificate_key", *SECRET_SETTINGS})
@@ -68,28 +69,28 @@ class HostNodeKind:
         self._nodes, self._may_start_empty = nodes, may_start_empty
 
     def check(self, inputs: Properties) -> dict[str, str]:
-        """Nothing can be wrong that the topology hasn't judged."""
+        """Accept all inputs, which the topology has validated."""
         del inputs
         return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
-        """Tell what differs from what was declared last, or was found by refresh."""
+        """Compare the inputs with the recorded or refreshed state."""
         in_place = changed((*_RESTARTING, *_QUIET, *CERTIFICATE, *_DESIRED), state, inputs)
         replacing = changed(_REPLACING, state, inputs)
         return dict.fromkeys(in_place, Effect.UPDATE) | dict.fromkeys(replacing, Effect.REPLACE)
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
-        """Predict; a restart gives a pid that nobody knows yet."""
+        """Predict the state. The process ID is unknown if a restart is needed."""
         restarts = not state or bool(changed((*_RESTARTING, *_DESIRED), state, inputs))
         pid = UNKNOWN if restarts else state["pid"]
         return {**inputs, **_addresses(inputs), "pid": pid, "version": inputs["release"]}
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
-        """Start the node, or take over one that already runs as declared."""
+        """Start the node, or adopt a node that is already running as declared."""
         return f"{inputs['stack']}/{inputs['region']}/{inputs['node']}", self._ensured({}, inputs)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
-        """Restart the node with what is new; heal it."""
+        """Restart the node to apply new inputs or to repair it."""
         del resource_id
         plan = host_plan(inputs)
         neighbours = self._nodes.neighbours(plan)
@@ -106,7 +107,7 @@ class HostNodeKind:
         return self._ensured(state, inputs)
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
-        """Look whether it runs, and as it was declared."""
+        """Check whether the node is running as declared."""
         if not state:
             raise ResourceRefused(f"{resource_id} can't be imported; declare it on its host")
         seen = self._nodes.observe(host_plan(state))
@@ -115,7 +116,7 @@ class HostNodeKind:
         return Found(_state(state, seen), inputs)
 
     def delete(self, resource_id: str, state: Properties) -> None:
-        """Stop the node, once its region can do without, and do with its data as declared."""
+        """Drain and stop the node, then keep or delete its data as declared."""
         del resource_id
         plan = host_plan(state)
         is_lost = plan.host.name in lost_hosts()
@@ -169,7 +170,7 @@ class HostNodeKind:
 
 
 def host_plan(inputs: Mapping[str, Any]) -> HostPlan:
-    """What a node's inputs or recorded state describe."""
+    """Build a node's plan from its inputs or its recorded state."""
     directory = Path("/etc/rucket")
     return HostPlan(
         stack=inputs["stack"],

@@ -1,4 +1,4 @@
-"""Hosts as properties of resources."""
+"""Converts hosts to and from resource properties."""
 
 from __future__ import annotations
 
@@ -15,20 +15,20 @@ if TYPE_CHECKING:
 
 
 def lost_hosts() -> list[str]:
-    """Those that the person at the terminal gives up."""
+    """Return the hosts that the operator has declared permanently lost."""
     return os.environ.get(LOST_HOSTS, "").split()
 
 
 def host_properties(host: Host) -> dict[str, Any]:
-    """Describe a host to the engine."""
+    """Convert a host to resource properties."""
     return {key: value for key, value in asdict(host).items() if value is not None}
 
 
 def changes_of_place(state: Mapping[str, Any], inputs: Mapping[str, Any]) -> list[str]:
-    """What says that a service of this machine, or of a host, is another one from now on.
+    """Return the changed properties that move a service and therefore replace it.
 
-    A host is known by its name: a lost one that gets another address is the same. There `directory`
-    means nothing, as colleagues have different ones.
+    A host is identified by its name, so a new address does not count as a move. `directory` is
+    ignored for a service on a host, because it differs between operators' machines.
     """
     before, after = ((one.get("host") or {}).get("name") for one in (state, inputs))
     if before != after:
@@ -37,5 +37,5 @@ def changes_of_place(state: Mapping[str, Any], inputs: Mapping[str, Any]) -> lis
 
 
 def host_of(properties: Mapping[str, Any]) -> Host:
-    """The host that they describe."""
+    """Build a host from resource properties."""
     return Host(**properties)

@@ -1,12 +1,12 @@
-"""`rucket:platform:HostSecrets`: root credentials, and the secret that nodes or regions share.
+"""`rucket:platform:HostSecrets`: root credentials and the secret that nodes or regions share.
 
-They live in the stack's encrypted state, and on the hosts in the settings of the nodes: a stack
-that was taken down with its data kept finds them there again. No file of the machine that deploys
-has any, so that a colleague's `up` needs none.
+The secrets are stored in the stack's encrypted state and in the nodes' settings on the hosts. A
+stack that was destroyed with its data kept recovers them from the hosts. Nothing is stored on the
+deploying machine, so any operator can run `up`.
 
-In a region it is also seen to that enough nodes stay as long as there is data, each on its host:
-among new, empty ones it would forget what it acknowledged. A region that is taken away is waited
-for here, before any node knows of it.
+For a region, the resource also refuses to move nodes or to replace too many at once, because a
+majority of empty nodes would lose acknowledged writes. For a deployment, it waits for a removed
+region to hand over its data before any node is reconfigured.
 """
 
 from __future__ import annotations
@@ -48,10 +48,10 @@ _KEPT = ("access_key_id", "secret_access_key", "secret")
 
 
 class HostSecretsKind:
-    """What the nodes of a region, or the regions of a deployment, have in common.
+    """Manages the secrets shared by the nodes of a region or by the regions of a deployment.
 
-    `section` says which: `cluster` or `geo`. An element of `nodes` has `host`, `region` and `node`.
-    With `geo`, `pods` says where the regions in Kubernetes are, as `ReplicationKind` is told.
+    `section` selects the scope, `cluster` or `geo`. Each element of `nodes` has `host`, `region`
+    and `node`. With `geo`, `pods` locates the regions in Kubernetes, as in `ReplicationKind`.
     """
 
     token = "rucket:platform:HostSecrets"
@@ -66,22 +66,22 @@ class HostSecretsKind:
         self._releases = releases
 
     def check(self, inputs: Properties) -> dict[str, str]:
-        """Nothing can be wrong that the topology hasn't judged."""
+        """Accept all inputs, which the topology has validated."""
         del inputs
         return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
-        """Everything changes in place."""
+        """Update all changed properties in place."""
         return dict.fromkeys(changed(("nodes", "pods", *_GIVEN), state, inputs), Effect.UPDATE)
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
-        """Predict; what will be found or generated isn't known yet."""
+        """Predict the state. Values that have yet to be recovered or generated are unknown."""
         _require_staying(_names(state), inputs)
         _require_hosts(state, inputs)
         return {**dict.fromkeys(_KEPT, UNKNOWN), **state, **inputs, **given_pair(inputs)}
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
-        """Use what is given, else what the hosts have, else what is shared, else new ones."""
+        """Take the secrets from the inputs, the hosts or other regions, or else generate them."""
         answers = _ask(inputs)
         found = [answer["settings"] for answer in answers if answer["settings"]]
         before = {name for settings in found for name in _members(settings)}
@@ -101,13 +101,13 @@ class HostSecretsKind:
         return resource_id, {**inputs, **values, **given_pair(inputs), "sealing_key": sealing_key}
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
-        """The state alone says what they are."""
+        """Return the recorded state, which is authoritative."""
         if not state:
             raise ResourceRefused(f"{resource_id} can't be imported; hosts with data are asked")
         return Found(state, inputs)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
-        """Keep them unless others are given now."""
+        """Keep the secrets unless the inputs specify different credentials."""
         del resource_id
         _require_staying(_names(state), inputs)
         _require_hosts(state, inputs)
@@ -119,11 +119,11 @@ class HostSecretsKind:
         return {**inputs, **kept, **given_pair(inputs), "sealing_key": sealing_key}
 
     def delete(self, resource_id: str, state: Properties) -> None:
-        """Nodes keep them or forget them, as their data."""
+        """Do nothing, because the nodes keep or delete the secrets along with their data."""
 
 
 def _names(values: Properties) -> set[str]:
-    """Of the nodes of a region, or of the regions of a deployment."""
+    """Return the node names of a region, or the region names of a deployment."""
     key = "node" if values.get("section") == CLUSTER else "region"
     return {node[key] for node in values.get("nodes", ())}
 
@@ -131,7 +131,7 @@ def _names(values: Properties) -> set[str]:
 def _require_staying(before: set[str], inputs: Properties) -> None:
     after = _names(inputs)
     if inputs["section"] == GEO:
-        return  # others are waited for
+        return  # Removed regions hand over their data instead.
     grows = len(before) == 1 and before <= after
     is_replaced = is_given_up(inputs["nodes"][0]["region"]) and not before & after
     if is_replaced or grows:
@@ -147,7 +147,10 @@ def _require_staying(before: set[str], inputs: Properties) -> None:
 def _wait_for_leaving_regions(
     state: Properties, inputs: Properties, releases: HelmReleases
 ) -> None:
-    """All nodes go by the shared secrets, so that others still listen to what goes meanwhile."""
+    """Wait until removed regions have handed over their data.
+
+    All nodes depend on this resource, so they still accept replication from those regions.
+    """
     if inputs["section"] != GEO:
         return
     pods, staying_pods = (values.get("pods") or {} for values in (state, inputs))
@@ -161,7 +164,7 @@ def _wait_for_leaving_regions(
     ]
     if not leaving:
         return
-    # New ones get what others have later on.
+    # Ignore newly added regions, which are backfilled later.
     staying = {str(noted["s3_region"]) for name, noted in staying_pods.items() if name in pods}
     staying_nodes = [node for node in inputs["nodes"] if node["region"] in _names(state)]
     if staying_nodes or not staying:
@@ -171,7 +174,7 @@ def _wait_for_leaving_regions(
 
 
 def _require_hosts(state: Properties, inputs: Properties) -> None:
-    """Refuse a node's move before any node changes: its data is on its host."""
+    """Refuse to move a node to another host, because its data would stay behind."""
     before = {node["node"]: node["host"]["name"] for node in state.get("nodes", ())}
     for node in inputs["nodes"] if inputs["section"] == CLUSTER else ():
         name, after = node["node"], node["host"]["name"]
@@ -186,7 +189,7 @@ def _require_hosts(state: Properties, inputs: Properties) -> None:
 
 
 def _ask(inputs: Properties) -> list[messages.NodeSettings]:
-    """What all hosts know; one that is silent may have the secrets of data that is there."""
+    """Read the settings of all hosts. Every host must respond, as it may hold the secrets."""
     answers = []
     for node in inputs["nodes"]:
         owner = {"stack": inputs["stack"], "region": node["region"], "node": node["node"]}
@@ -204,7 +207,7 @@ def _members(settings: Mapping[str, Any]) -> set[str]:
 
 
 def _sealing_key(answers: list[messages.NodeSettings], inputs: Properties) -> str | None:
-    """What the node that was alone until now seals secrets under, and all will from now on."""
+    """Return the sealing key of a formerly standalone node, for the whole cluster to use."""
     if inputs["section"] != CLUSTER or len(_names(inputs)) == 1:
         return None
     for answer in answers:

@@ -1,4 +1,4 @@
-"""Taking a node out of a region that goes on without it: others get what it has before it ends."""
+"""Removes a node from a running cluster, draining its data to the remaining nodes first."""
 
 from __future__ import annotations
 
@@ -23,16 +23,17 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 LEAVE_TIMEOUT_S = 60 * 60.0
-"""So long others may take to get what it has; the next `up` goes on waiting."""
+"""The maximum wait for a drain. After a timeout, the next `up` continues waiting."""
 _SAFETY_PATIENCE_S = 60.0
 
 
 def leave_cluster(directory: Path, is_dead: Callable[[], bool]) -> None:
-    """Return once the region needs the node in `directory` no more; at once where it belongs to
-    none, or all of it goes.
+    """Drain the local node in `directory`, and wait until its cluster no longer needs it.
+
+    Returns immediately if the node is standalone or the whole region is being removed.
 
     Raises:
-        ResourceRefused: That takes too long.
+        ResourceRefused: The drain timed out.
     """
     others = {
         file.parent.name: NodeFiles(file.parent).read_settings()
@@ -61,17 +62,17 @@ def leave_others(
     *,
     is_lost: bool = False,
 ) -> None:
-    """The same for node `name`, wherever it runs.
+    """Like `leave_cluster`, for a node on any substrate.
 
     Args:
-        others: Those of the other nodes of its region, by their names.
-        endpoints: Where these answer.
-        is_dead: Whether it can't hand over what it has.
-        authority: What vouches for the others' certificates; None for the public authorities.
-        is_lost: Whether the operator has given up whatever only this node holds.
+        others: The settings of the region's other nodes, by name.
+        endpoints: The endpoints of those nodes, by name.
+        is_dead: Returns whether the node is down and cannot be drained.
+        authority: The CA certificate of the other nodes, or None for the public CAs.
+        is_lost: Whether the operator has given up any data that only this node holds.
 
     Raises:
-        ResourceRefused: That takes too long.
+        ResourceRefused: The drain timed out.
     """
     going_on = {
         other: settings

@@ -1,4 +1,4 @@
-"""A region on hosts, while it leaves its deployment."""
+"""Implements `LeavingRegion` for a region on hosts."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ _RESTART_TIMEOUT_S = 180.0
 
 
 class LeavingHosts:
-    """A region by its hosts, which have ways to it that this machine may lack.
+    """Accesses a region through its hosts, since this machine may not reach its ports.
 
     Args:
-        nodes: All of it: `host`, `region` and `node` each.
-        stack: Whose they are.
+        nodes: The `host`, `region` and `node` of each node in the region.
+        stack: The stack that owns the nodes.
     """
 
     def __init__(self, nodes: Sequence[Properties], stack: str) -> None:
@@ -36,15 +36,15 @@ class LeavingHosts:
 
     @property
     def name(self) -> str:
-        """In the stack file."""
+        """The region's name in the stack file."""
         return str(self._nodes[0]["region"])
 
     def geo_status(self) -> GeoStatus | None:
-        """Ask one of its nodes; None where none was ever brought up, or it doesn't replicate.
+        """Return the replication status, or None if the region never ran or does not replicate.
 
         Raises:
-            SubstrateError: None is ready.
-            ServerUnreachable: That one doesn't answer any more.
+            SubstrateError: No node is ready.
+            ServerUnreachable: The selected node stopped responding.
         """
         found = _settings_of(self._nodes, self._stack)
         if all(answer is not None and not answer["settings"] for answer in found):
@@ -55,10 +55,10 @@ class LeavingHosts:
         raise SubstrateError("none of its nodes is ready")
 
     def refuse_clients(self) -> None:
-        """Have its nodes restart where their hosts alone reach them.
+        """Restart the nodes on loopback, where clients cannot reach them.
 
         Raises:
-            SubstrateError: A host can't be reached.
+            SubstrateError: A host is unreachable.
         """
 
         def hide(host: Host, owner: messages.Owner) -> messages.Empty:
@@ -88,10 +88,11 @@ class LeavingHosts:
 
 
 def s3_regions(nodes: Sequence[Properties], stack: str) -> frozenset[str]:
-    """By what regions know each other: those of `nodes`.
+    """Return the S3 region names of the regions that `nodes` belong to.
 
     Raises:
-        ResourceRefused: One of them isn't there, so that it can't have what a region has that goes.
+        ResourceRefused: A region is unreachable or not deployed, so it cannot receive the
+            removed region's data.
     """
     known = {}
     for node, answer in zip(nodes, _settings_of(nodes, stack), strict=True):

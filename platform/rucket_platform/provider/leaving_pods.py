@@ -1,4 +1,4 @@
-"""A region in Kubernetes, while it leaves its deployment."""
+"""Implements `LeavingRegion` for a region in Kubernetes."""
 
 from __future__ import annotations
 
@@ -15,21 +15,21 @@ if TYPE_CHECKING:
 
 
 class LeavingPods:
-    """A region by its release, which may have no address for this machine: a pod is asked."""
+    """Accesses a region from inside its pods, since this machine may not reach its Service."""
 
     def __init__(self, plan: ReleasePlan, releases: HelmReleases) -> None:
         self._plan, self._releases = plan, releases
 
     @property
     def name(self) -> str:
-        """In the stack file."""
+        """The region's name in the stack file."""
         return self._plan.name
 
     def geo_status(self) -> GeoStatus | None:
-        """Ask one of its pods; None where it was never installed.
+        """Return the replication status, or None if the release is not installed.
 
         Raises:
-            SubstrateError: None answers.
+            SubstrateError: No pod responds.
         """
         try:
             return self._plan.pods.geo_status()
@@ -39,12 +39,12 @@ class LeavingPods:
             raise
 
     def refuse_clients(self) -> None:
-        """Have its Service lead nowhere, and end the connections that there are."""
+        """Detach the pods from the client Service and close the existing connections."""
         self._releases.refuse_clients(self._plan)
 
 
 def noted_release(name: str, noted: Mapping[str, Any]) -> ReleasePlan:
-    """The release of a region by what the deployment has noted; its values stay as they are."""
+    """Build a region's release plan from its recorded location, without any chart values."""
     return ReleasePlan(
         name=name,
         namespace=str(noted["namespace"]),

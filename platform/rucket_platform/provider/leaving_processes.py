@@ -1,4 +1,4 @@
-"""A region of processes or containers of this machine, while it leaves its deployment."""
+"""Implements `LeavingRegion` for a region of local processes or containers."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ _PROBE_TIMEOUT_S = 2.0
 
 
 class LeavingProcesses:
-    """A region by the settings that its nodes have in `directory`.
+    """Accesses a local region through the node settings in `directory`.
 
-    To refuse clients, they restart at a port that none knows.
+    To refuse clients, the nodes restart on random ports.
     """
 
     def __init__(self, directory: Path, nodes: NodeKind) -> None:
@@ -35,27 +35,27 @@ class LeavingProcesses:
 
     @property
     def name(self) -> str:
-        """In the stack file."""
+        """The region's name in the stack file."""
         return self._directory.name
 
     def geo_status(self) -> GeoStatus | None:
-        """Ask one of its nodes.
+        """Return the replication status, or None if the region does not replicate.
 
         Raises:
-            ServerUnreachable: None of them answers.
-            AdminApiError: One refuses.
+            ServerUnreachable: No node responds.
+            AdminApiError: The node refused the request.
         """
         if self._client is None:
             self._client = self._connect()
         return None if self._client is None else self._client.geo_status()
 
     def refuse_clients(self) -> None:
-        """Restart its nodes."""
+        """Restart the nodes on ports that clients do not know."""
         for file in sorted(self._directory.glob("*/rucket.toml")):
             node = str(file.parent)
             found = self._nodes.read(node, {}, {})
             assert found is not None
-            # A certificate may name no other address; what hides the node is its port.
+            # With TLS, keep the address that the certificate covers and change only the port.
             bind = found.inputs["bind"]
             host = loopback_host(bind) if found.inputs.get("certificate") is None else bind
             (port,) = find_free(host, 1)

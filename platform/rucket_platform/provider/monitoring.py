@@ -1,4 +1,4 @@
-"""`rucket:platform:Monitoring`: Prometheus, and Grafana where it is installed, for all regions."""
+"""`rucket:platform:Monitoring`: Prometheus for all regions, and Grafana if it is installed."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class MonitoringKind(ServiceKind[MonitoringPlan, MonitoringView]):
-    """What watches a deployment. An element of `scraped` is `S3_REGION/NODE=URL`."""
+    """Manages the monitoring services. Each element of `scraped` is `S3_REGION/NODE=URL`."""
 
     token = "rucket:platform:Monitoring"
     compared = ("port", "grafana_port", "retention", "scraped", "data", "alertmanagers")
@@ -30,17 +30,17 @@ class MonitoringKind(ServiceKind[MonitoringPlan, MonitoringView]):
     }
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
-        """Predict; Grafana may have come or gone."""
+        """Predict the state. The URLs are unknown if the ports or the host change."""
         moves = changed(("port", "grafana_port", "host"), state, inputs)
         addresses = dict.fromkeys(("prometheus", "grafana", "tunnel"), UNKNOWN)
         return {**state, **inputs, **addresses} if moves else {**addresses, **state, **inputs}
 
     def plan(self, values: Mapping[str, Any]) -> MonitoringPlan:
-        """What inputs or a recorded state describe."""
+        """Build a plan from inputs or from recorded state."""
         return monitoring_plan(values)
 
     def state(self, inputs: Properties, seen: MonitoringView) -> Properties:
-        """What is recorded of both once they were looked at."""
+        """Build the state from the inputs and an observation."""
         addresses = {
             "prometheus": seen.prometheus,
             "grafana": seen.grafana,
@@ -50,14 +50,14 @@ class MonitoringKind(ServiceKind[MonitoringPlan, MonitoringView]):
 
 
 class Watching(ServicesByPlace[MonitoringPlan, MonitoringView]):
-    """What runs Prometheus and Grafana."""
+    """Runs Prometheus and Grafana locally or on a host."""
 
     def __init__(self) -> None:
         super().__init__(MonitoringProcesses(), HostMonitoring())
 
 
 def monitoring_plan(values: Mapping[str, Any]) -> MonitoringPlan:
-    """What inputs or a recorded state describe."""
+    """Build a monitoring plan from inputs or from recorded state."""
     return MonitoringPlan(
         directory=Path(values["directory"]),
         port=int(values["port"]),

@@ -1,8 +1,8 @@
-"""`rucket:platform:Node`: one server process with its settings and its data.
+"""`rucket:platform:Node`: a local server with its settings and data.
 
-`change_classes.py` says which inputs restart the node. Another directory, region or name replaces
-it, and so does another data directory of a single server. `data_guard.py` refuses a replacement
-that would lose data.
+`change_classes.py` lists the inputs that restart the node. A change of directory, region or name
+replaces the node, as does a change of a single server's data directory. `data_guard.py` refuses a
+replacement that would lose data.
 """
 
 from __future__ import annotations
@@ -54,16 +54,16 @@ if TYPE_CHECKING:
 _REPLACING = ("directory", "region", "node")
 _RESTARTING = node_properties(ChangeClass.ROLLING, without=("release",))
 CERTIFICATE = ("certificate", "certificate_key", "authority")
-"""What a node shows to clients, if it speaks TLS: the server reads it again by itself."""
+"""The TLS inputs. The server reloads a changed certificate without a restart."""
 _QUIET = node_properties(ChangeClass.IN_PLACE, without=("hosts", "root_disk_paths"))
 _DESIRED = {"status": NodeStatus.RUNNING.value, "config": ConfigStatus.AS_DECLARED.value}
 
 
 class NodeKind:
-    """Nodes on one substrate.
+    """Manages nodes on a substrate.
 
     Args:
-        may_start_empty: Whether the region of that name may abandon its data.
+        may_start_empty: Returns whether the named region may abandon its data.
     """
 
     token = "rucket:platform:Node"
@@ -82,7 +82,7 @@ class NodeKind:
         self._substrate, self._may_start_empty = substrate, may_start_empty
 
     def check(self, inputs: Properties) -> dict[str, str]:
-        """Refuse what could only fail later."""
+        """Reject inputs that would cause a failure later."""
         wrong: dict[str, str] = {}
         for key in ("directory", "data_dir"):
             if not is_unknown(inputs[key]) and not Path(inputs[key]).is_absolute():
@@ -96,14 +96,14 @@ class NodeKind:
         return wrong
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
-        """Tell what differs from what was declared last, or was found by refresh."""
+        """Compare the inputs with the recorded or refreshed state."""
         in_place = changed((*_RESTARTING, *_QUIET, *CERTIFICATE, *_DESIRED), state, inputs)
         is_single = not member_addresses(state.get("sections") or {})
         replacing = changed((*_REPLACING, "data_dir") if is_single else _REPLACING, state, inputs)
         return dict.fromkeys(in_place, Effect.UPDATE) | dict.fromkeys(replacing, Effect.REPLACE)
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
-        """Predict; a restart gives a pid that nobody knows yet."""
+        """Predict the state. The process ID and version are unknown if a restart is needed."""
         speaks_otherwise = bool(state.get("certificate")) != bool(inputs.get("certificate"))
         others = changed((*_RESTARTING, *_DESIRED), state, inputs)
         restarts = not state or speaks_otherwise or bool(others)
@@ -115,16 +115,16 @@ class NodeKind:
         }
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
-        """Start the node, or take over one that already runs as declared."""
+        """Start the node, or adopt a node that is already running as declared."""
         return inputs["directory"], self._ensured({}, inputs)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
-        """Restart the node with its new settings, if they are new; heal it."""
+        """Restart the node to apply new settings or to repair it."""
         del resource_id
         return self._ensured(state, inputs)
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
-        """Look whether it runs, and with the settings that were declared."""
+        """Check whether the node is running with the declared settings."""
         declared = inputs if state else _imported(Path(resource_id))
         seen = self._substrate.observe(_plan(declared))
         if seen.status is NodeStatus.ABSENT and not Path(declared["data_dir"]).exists():
@@ -132,7 +132,7 @@ class NodeKind:
         return Found(state=_state(declared, seen), inputs=declared)
 
     def delete(self, resource_id: str, state: Properties) -> None:
-        """Stop the node, once its region can do without, and do with its data as declared."""
+        """Drain and stop the node, then keep or delete its data as declared."""
         leave_cluster(Path(resource_id), lambda: self._is_dead(Path(resource_id), state))
         self._substrate.remove(
             Path(resource_id),
@@ -177,7 +177,7 @@ def _plan(inputs: Properties) -> NodePlan:
 def with_history(
     plan: NodePlan, state: Properties, inputs: Properties, may_start_empty: Callable[[str], bool]
 ) -> NodePlan:
-    """Add to a plan which directories the node had, and what may happen to them."""
+    """Add the node's former directories and its data removal policy to a plan."""
     former = DiskLayout.of(state["data_dir"], state.get("sections") or {}) if state else None
     return replace(
         plan,
@@ -189,7 +189,7 @@ def with_history(
 
 
 def _sections(inputs: Properties) -> dict[str, Any]:
-    """The declared settings and, for a member, what the region's first node seals secrets under."""
+    """Return the declared settings, plus the region's stored sealing key for a cluster node."""
     sections = sections_of(inputs, Path(inputs["directory"]))
     sealing_key = stored_sealing_key(Path(inputs["directory"]).parent)
     if sealing_key is None or CLUSTER not in sections:
@@ -198,7 +198,7 @@ def _sections(inputs: Properties) -> dict[str, Any]:
 
 
 def sections_of(inputs: Mapping[str, Any], directory: Path) -> dict[str, Any]:
-    """The declared settings and, where the node speaks TLS, where its certificate lies."""
+    """Return the declared settings, plus the certificate paths if the node uses TLS."""
     sections = dict(inputs.get("sections") or {})
     if inputs.get("certificate") is not None:
         sections["server"] = {**sections.get("server", {}), **tls_settings(directory)}
@@ -223,13 +223,15 @@ def _addresses(inputs: Properties) -> Properties:
 
 
 def scheme_of(inputs: Mapping[str, Any]) -> str:
-    """Of the URL at which clients reach a node."""
+    """Return the URL scheme of a node's endpoint."""
     return "https" if inputs.get("certificate") else "http"
 
 
 def wait_for_joining(inputs: Properties, endpoint: str) -> None:
-    """Let a new region join the others before it gets buckets and users: with some of its own it
-    would go on by itself.
+    """Wait until a new region has joined replication.
+
+    This must happen before buckets and users are created, because a region with data does not join
+    automatically.
     """
     admin = _admin(inputs, endpoint)
     try:
@@ -239,7 +241,7 @@ def wait_for_joining(inputs: Properties, endpoint: str) -> None:
             what=f"region {inputs['region']} to join the others",
         )
     except (AdminApiError, ServerUnreachable):
-        # Then it gets neither now; the next `up` finds out how it is.
+        # Creating buckets and users will fail too, and the next `up` checks again.
         return
 
 
@@ -259,13 +261,13 @@ def _version(inputs: Properties) -> str | None:
     try:
         return _admin(inputs, _addresses(inputs)["endpoint"]).info().version
     except (AdminApiError, ServerUnreachable):
-        # A node that was changed by hand may know other credentials: that is drift to be
-        # healed, not a reason to fail a refresh.
+        # A manually changed node may have different credentials. That is drift to repair, and must
+        # not fail the refresh.
         return None
 
 
 def _imported(directory: Path) -> Properties:
-    """Describe a node that runs outside the stack, from its own `rucket.toml`."""
+    """Build the inputs of an imported node from its `rucket.toml`."""
     file = directory / "rucket.toml"
     if not file.is_file():
         raise ResourceRefused(

@@ -1,7 +1,7 @@
-"""Serves the provider to the engine over gRPC.
+"""Serves the provider to the Pulumi engine over gRPC.
 
-The SDK's servicer answers errors with a stack trace; a person who mistyped a port needs the
-sentence only. And a plugin whose engine was killed must not live on: it ends with its parent.
+Expected errors are reported as plain messages, without the stack trace that the SDK would add. The
+plugin also exits with its parent, so that it cannot outlive a killed engine.
 """
 
 from __future__ import annotations
@@ -37,10 +37,10 @@ _FALLIBLE = ("Configure", "Check", "Diff", "Create", "Read", "Update", "Delete")
 
 
 class PlainErrorServicer(ProviderServicer):
-    """The SDK's servicer, but an error that we raise reaches the person as its text alone."""
+    """A provider servicer that reports a `PlatformError` without a stack trace."""
 
     def __getattribute__(self, name: str) -> Any:
-        """Wrap the methods that do our work."""
+        """Wrap the RPC methods that can raise a `PlatformError`."""
         method = super().__getattribute__(name)
         return _with_plain_errors(method) if name in _FALLIBLE else method
 
@@ -52,7 +52,7 @@ def _with_plain_errors(
         try:
             return await method(request, context)
         except Exception as error:
-            # The SDK wraps ours: "text:\nstack", ours as its context.
+            # The SDK raises a new exception that includes the stack. The original is its context.
             cause = error.__context__
             if isinstance(cause, HalfMade):
                 context.set_trailing_metadata(_to_be_recorded(cause, request))
@@ -64,7 +64,7 @@ def _with_plain_errors(
 
 
 def _to_be_recorded(error: HalfMade, request: Any) -> tuple[tuple[str, bytes], ...]:
-    """How the engine is told of a resource that is there although it failed; the SDK can't."""
+    """Build the gRPC trailer that reports a partially created resource, which the SDK cannot do."""
     made = provider_pb2.ErrorResourceInitFailed(
         id=error.resource_id,
         properties=PropertyValue.marshal_map(error.state),
@@ -79,10 +79,10 @@ def _to_be_recorded(error: HalfMade, request: Any) -> tuple[tuple[str, bytes], .
 
 
 def serve(provider: Provider, arguments: list[str]) -> None:
-    """Serve until the engine ends us.
+    """Serve requests until the engine stops the plugin.
 
     Args:
-        arguments: As the engine passes them; the first is its own address.
+        arguments: The arguments from the engine, starting with the engine's address.
     """
     _end_with_parent()
     engine_messages.connect(arguments[0])
@@ -90,7 +90,7 @@ def serve(provider: Provider, arguments: list[str]) -> None:
 
 
 async def _serve(provider: Provider, arguments: list[str]) -> None:
-    # Nodes of a new region wait for each other, however few cores this machine has.
+    # The nodes of a new cluster wait for each other, so the pool must not depend on the core count.
     threads = ThreadPoolExecutor(max_workers=_THREADS)
     asyncio.get_running_loop().set_default_executor(threads)
     server = grpc.aio.server(options=_GRPC_CHANNEL_OPTIONS)
@@ -98,7 +98,7 @@ async def _serve(provider: Provider, arguments: list[str]) -> None:
     provider_pb2_grpc.add_ResourceProviderServicer_to_server(servicer, server)
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
-    # The engine reads the port from our first line.
+    # The engine reads the port from the first line of output.
     sys.stdout.write(f"{port}\n")
     sys.stdout.flush()
     await server.wait_for_termination()
@@ -110,7 +110,7 @@ def _end_with_parent() -> None:
     def watch() -> None:
         while os.getppid() == parent:
             time.sleep(_PARENT_CHECK_PERIOD_S)
-        # Cut off like the engine itself; every operation may be repeated.
+        # Exit abruptly, as the engine did. All operations are safe to repeat.
         os._exit(1)
 
     threading.Thread(target=watch, name="end-with-parent", daemon=True).start()

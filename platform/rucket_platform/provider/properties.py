@@ -1,7 +1,7 @@
-"""Properties between the engine's form and plain Python.
+"""Converts resource properties between Pulumi's representation and plain Python values.
 
-Inside the provider a property is a str, float, int, bool, None, list or dict. A value that a
-preview doesn't know yet is `UNKNOWN`, the engine's own mark for it.
+Inside the provider, a property is a str, float, int, bool, None, list or dict. A value that is not
+yet known during a preview is `UNKNOWN`, Pulumi's sentinel string.
 """
 
 from __future__ import annotations
@@ -14,17 +14,17 @@ from pulumi.provider.experimental.property_value import PropertyValue
 
 Properties = dict[str, Any]
 
-# The engine sends this text in place of a value that only the real run will know.
+# During a preview, the engine sends this string in place of an unknown value.
 UNKNOWN: str = pulumi.runtime.rpc.UNKNOWN
 
 
 def from_engine(values: Mapping[str, PropertyValue]) -> Properties:
-    """Strip the engine's wrapping, and with it what was secret."""
+    """Convert engine properties to plain values, discarding their secret flags."""
     return {key: _plain(value) for key, value in values.items()}
 
 
 def to_engine(values: Mapping[str, Any], secrets: frozenset[str]) -> dict[str, PropertyValue]:
-    """Wrap properties; those named in `secrets`, however deep, are encrypted in the state."""
+    """Convert plain values to engine properties. Keys in `secrets` are encrypted at any depth."""
     return {
         key: _wrapped(value, secrets).with_secret(key in secrets)
         for key, value in values.items()
@@ -33,7 +33,7 @@ def to_engine(values: Mapping[str, Any], secrets: frozenset[str]) -> dict[str, P
 
 
 def is_unknown(value: object) -> bool:
-    """Tell whether a preview doesn't know this value, or a part of it, yet."""
+    """Return whether a value, or any part of it, is unknown during a preview."""
     if isinstance(value, str):
         return value == UNKNOWN
     if isinstance(value, Mapping):

@@ -59,7 +59,7 @@ class RegionLayout:
 
     @classmethod
     def of_node(cls, values: Mapping[str, Any]) -> RegionLayout:
-        """What the inputs or the state of a `Node` or `HostNode` say about its region."""
+        """Build the region's layout from the inputs or state of a `Node` or `HostNode`."""
         sections = _known_tables(values.get("sections"))
         directory = values.get("directory")
         return cls(
@@ -75,7 +75,7 @@ class RegionLayout:
 
     @classmethod
     def of_release(cls, values: Mapping[str, Any]) -> RegionLayout:
-        """What the inputs or the state of a `HelmRelease` say about its region."""
+        """Build the region's layout from the inputs or state of a `HelmRelease`."""
         chart = values["values"]
         return cls(
             name=values["region"],
@@ -88,7 +88,7 @@ class RegionLayout:
 
     @property
     def release(self) -> ReleasePlan:
-        """Its Helm release, without values."""
+        """The region's Helm release, without chart values."""
         return ReleasePlan(self.name, str(self.namespace), self.context, {}, _HELM_TIMEOUT_S)
 
 
@@ -102,11 +102,11 @@ def volume_values(region: str, chart: Mapping[str, Any]) -> dict[str, str]:
 
 
 class DeployedRegion:
-    """What exists at the place that a layout describes. Each fact is requested at most once.
+    """The actual state of the region that a layout describes. Each fact is fetched at most once.
 
     Args:
-        was_deployed: Whether the state proves that the region was created there. If so, a place
-            that cannot be reached counts as holding data.
+        was_deployed: Whether the state proves that the region was created there. If so, an
+            unreachable region is assumed to hold data.
     """
 
     def __init__(
@@ -124,7 +124,7 @@ class DeployedRegion:
 
     @cached_property
     def settings(self) -> dict[str, Mapping[str, Any]]:
-        """The settings of each node that has some and can be reached."""
+        """The settings of each reachable, configured node."""
         found = {name: self._neighbours.settings(name) for name in self._names}
         return {name: settings for name, settings in found.items() if settings}
 
@@ -151,7 +151,7 @@ class DeployedRegion:
 
     @property
     def has_never_joined(self) -> bool:
-        """Whether the region reports that it keeps its data to itself despite `replicate`."""
+        """Whether the region reports that it has not joined replication, despite `replicate`."""
         try:
             if self._layout.namespace is not None:
                 return not self._layout.release.pods.geo_status().is_joined
@@ -191,7 +191,7 @@ class DeployedRegion:
 
 
 def _known_tables(tables: object) -> dict[str, Any]:
-    """Drop the tables that a preview knows nothing of."""
+    """Drop the tables that are unknown during a preview."""
     if not isinstance(tables, dict):
         return {}
     return {name: table for name, table in tables.items() if isinstance(table, dict)}

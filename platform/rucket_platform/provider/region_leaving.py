@@ -1,4 +1,4 @@
-"""Taking a region out of a deployment that goes on without it: others get what it has before."""
+"""Removes a region from a deployment after its data has replicated to the remaining regions."""
 
 from __future__ import annotations
 
@@ -14,20 +14,20 @@ if TYPE_CHECKING:
     from rucket_platform.clients.admin import GeoStatus, OtherRegion
 
 LEAVE_TIMEOUT_S = 60 * 60.0
-"""So long others may take to get what it has; the next `up` goes on waiting."""
+"""The maximum wait for the handover. After a timeout, the next `up` continues waiting."""
 
 LOST_REGIONS = "RUCKET_LOST_REGIONS"
-"""Names, with blanks between them, the regions that may go with what they alone have."""
+"""The environment variable that lists, separated by spaces, the regions whose data may be lost."""
 
 _HINDERED = ("refused", "unreachable")
-# A region that restarts is away for a moment.
+# Tolerate the brief outage of a restarting region.
 _PATIENCE_S = 20.0
 _PAUSE_S = 0.5
 _PAUSE_S_MAX = 5.0
 
 
 def lost_regions() -> frozenset[str]:
-    """The regions that may go with what they alone have."""
+    """Return the regions whose unreplicated data the operator has given up."""
     return frozenset(os.environ.get(LOST_REGIONS, "").split())
 
 
@@ -37,26 +37,26 @@ def is_given_up(region: str) -> bool:
 
 
 class LeavingRegion(Protocol):
-    """A region that goes, wherever its nodes run."""
+    """A region that is being removed, on any substrate."""
 
     @property
     def name(self) -> str:
-        """In the stack file."""
+        """The region's name in the stack file."""
         ...
 
     def geo_status(self) -> GeoStatus | None:
-        """Ask what the others lack; None where it doesn't replicate.
+        """Return the replication status, or None if the region does not replicate.
 
         Raises:
-            PlatformError: It doesn't answer.
+            PlatformError: The region does not respond.
         """
         ...
 
     def refuse_clients(self) -> None:
-        """Return once no client reaches it any more, while it goes on to replicate.
+        """Make the region unreachable for clients while it continues to replicate.
 
         Raises:
-            PlatformError: That fails.
+            PlatformError: The region could not be reconfigured.
         """
         ...
 
@@ -64,19 +64,19 @@ class LeavingRegion(Protocol):
 def leave_deployment(
     region: LeavingRegion, staying: frozenset[str], *, timeout_s: float = LEAVE_TIMEOUT_S
 ) -> None:
-    """Return once the regions that stay have all that `region` has; at once where it has never
-    joined them, or may be lost.
+    """Wait until the remaining regions have received all data from `region`.
 
-    Clients are served as long as that may take. For the little that is left then, none reaches it:
-    nothing is acknowledged that others don't get.
+    The region keeps serving clients until its backlog is empty. It then refuses clients and drains
+    the backlog again, so that no acknowledged write is lost. Returns immediately if the region
+    never joined replication or its data has been given up.
 
     Args:
-        staying: The S3 regions of the others. New ones can't have what it has.
-        timeout_s: How long the others may take.
+        staying: The S3 names of the remaining regions, excluding any that are being added.
+        timeout_s: The maximum duration of each wait.
 
     Raises:
-        ResourceRefused: It doesn't answer, none of the others stays, one doesn't take what it has,
-            or it takes too long.
+        ResourceRefused: The region does not respond, no other region remains, replication is
+            blocked, or the wait timed out.
     """
     if region.name in lost_regions():
         return
@@ -117,7 +117,7 @@ def _wait_for_others(region: LeavingRegion, staying: frozenset[str], timeout_s: 
 
 
 def _look(region: LeavingRegion, staying: frozenset[str]) -> tuple[str, str]:
-    """What hinders the others, and what they lack; empty for nothing."""
+    """Describe the blocked peers and the peers with a backlog. An empty string means none."""
     try:
         status = region.geo_status()
     except PlatformError as error:

@@ -1,12 +1,12 @@
-"""`rucket:platform:Replication`: what regions that replicate have in common.
+"""`rucket:platform:Replication`: the secrets that replicating regions share.
 
-That is the secret by which they know each other, and the root credentials of those that are new:
-of the first region that has some already, so that one pair works everywhere. Both are generated
-once and kept like a region's credentials, in the stack's encrypted state and, readable by their
-owner only, beside the regions.
+The resource holds the secret that authenticates regions to each other, and the root credentials for
+new regions. The credentials come from the first region that already has some, so that the same pair
+works everywhere. Both are generated once and stored in the stack's encrypted state and in an
+owner-only file next to the regions.
 
-All nodes go by it, so it changes before any of them: a region that is taken away is waited for
-here, while the others still listen to it.
+All nodes depend on this resource, so it is updated first. The update waits for a removed region to
+hand over its data while the remaining regions still accept replication from it.
 """
 
 from __future__ import annotations
@@ -42,10 +42,10 @@ _SECRET_BYTES = 32
 
 
 class ReplicationKind:
-    """What is common to the regions of a deployment.
+    """Manages the secrets that the regions of a deployment share.
 
-    An element of `regions` is `NAME=S3_REGION`. `pods` says where the regions in Kubernetes are: by
-    their names `namespace`, `context`, `s3_region` and `start_timeout_s`.
+    Each element of `regions` is `NAME=S3_REGION`. `pods` maps the name of each Kubernetes region to
+    its `namespace`, `context`, `s3_region` and `start_timeout_s`.
     """
 
     token = "rucket:platform:Replication"
@@ -60,13 +60,14 @@ class ReplicationKind:
         self._nodes, self._releases = nodes, releases
 
     def check(self, inputs: Properties) -> dict[str, str]:
-        """Nothing can be wrong that the topology hasn't judged."""
+        """Accept all inputs, which the topology has validated."""
         del inputs
         return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
-        """Everything changes in place, but another directory means another deployment, unless its
-        nodes are in Kubernetes: then it is that of another checkout.
+        """Update in place, but replace the resource if its directory changes.
+
+        For regions in Kubernetes, a new directory only means a different checkout and is an update.
         """
         in_place = changed(("data", "regions", "pods", "stored", *_GIVEN), state, inputs)
         effects = dict.fromkeys(in_place, Effect.UPDATE)
@@ -74,26 +75,26 @@ class ReplicationKind:
         return effects | dict.fromkeys(changed(("directory",), state, inputs), moved)
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
-        """Predict; what will be found or generated isn't known yet."""
+        """Predict the state. Values that have yet to be recovered or generated are unknown."""
         _require_names(state, inputs)
         return _state(inputs, {**dict.fromkeys(_KEPT, UNKNOWN), **state, **given_pair(inputs)})
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
-        """Use what is given, else what lies there, else a region's credentials, else new ones."""
+        """Take the secrets from the inputs, the file or a region, or else generate them."""
         return inputs["directory"], self._ensured({}, inputs)
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
-        """Look whether the stored copy still says the same."""
+        """Check whether the secrets file still matches the state."""
         if not state:
             raise ResourceRefused(f"{resource_id} can't be imported; set replicate: true instead")
         is_stored = _stored(Path(inputs["directory"])) == _kept(state)
         return Found({**_state(inputs, state), "stored": is_stored}, inputs)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
-        """Wait until the regions that stay have what those have that go.
+        """Wait until removed regions have handed over their data, then store the secrets.
 
         Raises:
-            ResourceRefused: That takes too long, or can't be.
+            ResourceRefused: The handover is impossible or timed out.
         """
         _require_names(state, inputs)
         before, after = (
@@ -107,7 +108,7 @@ class ReplicationKind:
         return self._ensured(state, inputs)
 
     def delete(self, resource_id: str, state: Properties) -> None:
-        """Forget it, unless the data stays."""
+        """Delete the secrets file unless the data is kept."""
         del resource_id
         if state["data"] == DataRemoval.DELETE:
             _file(Path(state["directory"])).unlink(missing_ok=True)
@@ -153,7 +154,7 @@ def _require_names(state: Properties, inputs: Properties) -> None:
 
 
 def _pair_of_first(directory: Path, regions: list[str]) -> dict[str, str]:
-    """The credentials of the first region that has some already."""
+    """Return the credentials of the first region that already has any."""
     pairs = (stored_pair(directory / region.partition("=")[0]) for region in regions)
     return next((pair for pair in pairs if pair), {})
 

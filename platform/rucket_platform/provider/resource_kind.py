@@ -1,4 +1,4 @@
-"""What every kind of resource can do; one file per kind implements it."""
+"""The interface that each resource type implements, and helpers for the implementations."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class Effect(StrEnum):
-    """What a changed property means for the resource."""
+    """The effect of a changed property on its resource."""
 
     UPDATE = "update"
     REPLACE = "replace"
@@ -25,10 +25,10 @@ class Effect(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """A resource as `read` found it.
+    """The result of reading a resource.
 
     Attributes:
-        state: Inputs and outputs together, as recorded by the engine.
+        state: The inputs and outputs together, as recorded by the engine.
     """
 
     state: Properties
@@ -36,7 +36,7 @@ class Found:
 
 
 class HalfMade(SubstrateError):
-    """A `create` that failed has left something, which the engine shall record to remove it."""
+    """A `create` failed partway. The engine must record the resource so that it can be deleted."""
 
     def __init__(self, reason: str, resource_id: str, state: Properties) -> None:
         super().__init__(reason)
@@ -44,53 +44,53 @@ class HalfMade(SubstrateError):
 
 
 class ResourceKind(Protocol):
-    """Create, read, update, delete, diff and check of one kind of resource."""
+    """The check, diff and CRUD operations of a resource type."""
 
     @property
     def token(self) -> str:
-        """Its Pulumi type."""
+        """The Pulumi type token."""
 
     @property
     def secrets(self) -> frozenset[str]:
-        """Properties that are encrypted in the state."""
+        """The names of the properties that are encrypted in the state."""
 
     @property
     def inputs(self) -> Mapping[str, bool]:
-        """Every input, with whether it must be given."""
+        """Maps the name of each input to whether it is required."""
 
     @property
     def desired(self) -> Mapping[str, Any]:
-        """What refresh may find otherwise, with the value that an update brings back.
+        """The desired values of observed properties, which can drift and are restored by an update.
 
-        They count as inputs, so that a preview shows `"dead" => "running"`.
+        They are treated as inputs, so that a preview shows `"dead" => "running"`.
         """
 
     def check(self, inputs: Properties) -> dict[str, str]:
-        """Return what is wrong, by property."""
+        """Validate the inputs, and return an error message for each invalid property."""
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
-        """Return what a property that differs means; empty if nothing has to be done."""
+        """Return the effect of each changed property. Empty if nothing needs to be done."""
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
         """Predict the state after a create (empty `state`) or an update."""
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
-        """Make it; return id and state. Repeating it after an interruption is fine."""
+        """Create the resource and return its ID and state. Safe to retry after an interruption."""
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
-        """Look at it; None if it is gone. Empty `state`: it is being imported."""
+        """Read the resource, or return None if it is gone. `state` is empty during an import."""
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
-        """Change it in place; return the new state."""
+        """Update the resource in place and return its new state."""
 
     def delete(self, resource_id: str, state: Properties) -> None:
-        """Remove it; one that is gone already is fine."""
+        """Delete the resource if it exists."""
 
 
 def changed(
     keys: Collection[str], state: Mapping[str, Any], inputs: Mapping[str, Any]
 ) -> list[str]:
-    """List the `keys` whose input differs from the recorded state, or isn't known yet."""
+    """List the `keys` whose input differs from the recorded state or is not yet known."""
     return [
         key
         for key in keys
@@ -99,7 +99,7 @@ def changed(
 
 
 def unknown_and_missing(kind: ResourceKind, inputs: Properties) -> dict[str, str]:
-    """Find inputs that no one knows, and required ones that are missing."""
+    """Return an error message for each unrecognized input and each missing required input."""
     wrong = {
         key: "is not known here"
         for key in inputs
@@ -114,10 +114,10 @@ def unknown_and_missing(kind: ResourceKind, inputs: Properties) -> dict[str, str
 
 
 def require_connection(connection: Connection | None) -> Connection:
-    """Return the region's connection, by a node that is ready if there are several.
+    """Return a connection to the region, preferring a node that is ready.
 
     Raises:
-        ResourceRefused: The provider instance in use isn't bound to a region.
+        ResourceRefused: The provider instance is not bound to a region.
     """
     if connection is None:
         raise ResourceRefused(
@@ -129,5 +129,5 @@ def require_connection(connection: Connection | None) -> Connection:
 
 
 def _normal(value: Any) -> Any:
-    # An empty table and an absent one say the same.
+    # An empty collection is equivalent to a missing value.
     return value if value not in ({}, []) else None

@@ -1,4 +1,4 @@
-"""The provider's resources as a Pulumi program declares them."""
+"""The resource classes that a Pulumi program uses to declare the provider's resources."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ Args = TypeVar("Args")
 
 
 class _Resource(pulumi.CustomResource, Generic[Args]):
-    """A resource that has the fields of its arguments, and as outputs those that it declares."""
+    """A resource whose inputs are the fields of `args` and whose outputs are its annotations."""
 
     def __init__(self, name: str, args: Args, opts: pulumi.ResourceOptions) -> None:
         make_provider_discoverable()
@@ -33,7 +33,7 @@ def _properties(args: Any) -> dict[str, Any]:
 
 @dataclass(frozen=True, slots=True)
 class NodeArgs:
-    """A node; see `provider/node.py` for which change does what."""
+    """The inputs of a `Node`. See `provider/node.py` for the effects of changes."""
 
     directory: str
     region: str
@@ -56,7 +56,7 @@ class NodeArgs:
 
 
 class Node(_Resource[NodeArgs]):
-    """One server process."""
+    """A local server process or container."""
 
     endpoint: pulumi.Output[str]
     metrics: pulumi.Output[str]
@@ -64,14 +64,15 @@ class Node(_Resource[NodeArgs]):
 
 @dataclass(frozen=True, slots=True)
 class CredentialsArgs:
-    """A region's root credentials; generated where none are given.
+    """The inputs of `Credentials`. The credentials are generated unless they are given.
 
     Attributes:
-        members: The nodes of a region that has several; they share one more secret.
-        shared_access_key_id: With its secret, what is taken instead of generating a pair, in a
-            region that has none yet.
-        in_kubernetes: Whether its nodes are, so that `directory` has nothing else of it.
-        regions_of_deployment: The names of all; see `provider/end_of_replication.py`.
+        members: The node names of a cluster, which also gets a cluster secret.
+        shared_access_key_id: With its secret, the pair that a new region adopts instead of
+            generating its own.
+        in_kubernetes: Whether the nodes run in Kubernetes, so that `directory` holds only the
+            credentials.
+        regions_of_deployment: The names of all regions. See `provider/end_of_replication.py`.
     """
 
     directory: str
@@ -86,7 +87,7 @@ class CredentialsArgs:
 
 
 class Credentials(_Resource[CredentialsArgs]):
-    """Root credentials, and the secret of a cluster's nodes."""
+    """A region's root credentials and cluster secret."""
 
     access_key_id: pulumi.Output[str]
     secret_access_key: pulumi.Output[str]
@@ -95,7 +96,7 @@ class Credentials(_Resource[CredentialsArgs]):
 
 @dataclass(frozen=True, slots=True)
 class CertificatesArgs:
-    """By what clients know nodes; see `provider/certificates.py`."""
+    """The inputs of `Certificates`. See `provider/certificates.py`."""
 
     stack: str
     names: Mapping[str, pulumi.Input[list[str]]]
@@ -106,13 +107,13 @@ class CertificatesArgs:
 
 
 class Certificates(_Resource[CertificatesArgs]):
-    """A certificate for each node, and what vouches for them."""
+    """A TLS certificate for each node, and the CA certificate."""
 
     authority: pulumi.Output[str | None]
     issued: pulumi.Output[Mapping[str, Mapping[str, str]]]
 
     def of(self, node: str) -> dict[str, pulumi.Input[Any]]:
-        """What a node is told, by its region's name and its own."""
+        """Return the TLS inputs for a node, which is named as `REGION/NODE`."""
         return {
             "certificate": self.issued.apply(lambda issued: issued[node]["certificate"]),
             "certificate_key": pulumi.Output.secret(
@@ -124,11 +125,11 @@ class Certificates(_Resource[CertificatesArgs]):
 
 @dataclass(frozen=True, slots=True)
 class ReplicationArgs:
-    """What regions that replicate have in common.
+    """The inputs of `Replication`.
 
     Attributes:
-        regions: `NAME=S3_REGION` each, the first ones first.
-        pods: Where the regions in Kubernetes are, by their names.
+        regions: A `NAME=S3_REGION` entry for each region, in declaration order.
+        pods: The location of each Kubernetes region, by name.
     """
 
     directory: str
@@ -140,7 +141,7 @@ class ReplicationArgs:
 
 
 class Replication(_Resource[ReplicationArgs]):
-    """The secret that regions know each other by, and the root credentials of new ones."""
+    """The replication secret, and the root credentials for new regions."""
 
     access_key_id: pulumi.Output[str]
     secret_access_key: pulumi.Output[str]
@@ -149,7 +150,7 @@ class Replication(_Resource[ReplicationArgs]):
 
 @dataclass(frozen=True, slots=True)
 class HelmReleaseArgs:
-    """A region in Kubernetes; see `provider/helm_release.py`."""
+    """The inputs of a `HelmRelease`. See `provider/helm_release.py`."""
 
     region: str
     namespace: str
@@ -170,7 +171,7 @@ class HelmRelease(_Resource[HelmReleaseArgs]):
 
 @dataclass(frozen=True, slots=True)
 class ChangeCheckArgs:
-    """Where each region keeps its data; see `provider/change_check.py`."""
+    """The data layout of each region. See `provider/change_check.py`."""
 
     layouts: list[dict[str, Any]]
 
@@ -181,7 +182,7 @@ class ChangeCheck(_Resource[ChangeCheckArgs]):
 
 @dataclass(frozen=True, slots=True)
 class RemovalGuardArgs:
-    """The names of a deployment's regions; see `provider/change_check.py`."""
+    """The names of a deployment's regions. See `provider/change_check.py`."""
 
     regions: list[str]
 
@@ -192,7 +193,7 @@ class RemovalGuard(_Resource[RemovalGuardArgs]):
 
 @dataclass(frozen=True, slots=True)
 class HostCheckArgs:
-    """The hosts of a deployment; see `provider/host_check.py`."""
+    """The inputs of a `HostCheck`. See `provider/host_check.py`."""
 
     stack: str
     release: str
@@ -201,12 +202,12 @@ class HostCheckArgs:
 
 
 class HostCheck(_Resource[HostCheckArgs]):
-    """What all hosts need before any node changes."""
+    """The preflight check that all hosts must pass before any node changes."""
 
 
 @dataclass(frozen=True, slots=True)
 class HostSecretsArgs:
-    """What nodes or regions on hosts have in common; see `provider/host_secrets.py`."""
+    """The inputs of `HostSecrets`. See `provider/host_secrets.py`."""
 
     stack: str
     section: str
@@ -220,7 +221,7 @@ class HostSecretsArgs:
 
 
 class HostSecrets(_Resource[HostSecretsArgs]):
-    """Root credentials, and the secret that nodes or regions know each other by."""
+    """The root credentials and the shared secret of nodes or regions on hosts."""
 
     access_key_id: pulumi.Output[str]
     secret_access_key: pulumi.Output[str]
@@ -229,18 +230,18 @@ class HostSecrets(_Resource[HostSecretsArgs]):
 
     @property
     def cluster_secret(self) -> pulumi.Output[str]:
-        """What the nodes of a region know each other by."""
+        """The secret that authenticates the nodes of a cluster to each other."""
         return self.secret
 
     @property
     def geo_secret(self) -> pulumi.Output[str]:
-        """What regions know each other by."""
+        """The secret that authenticates regions to each other."""
         return self.secret
 
 
 @dataclass(frozen=True, slots=True)
 class HostNodeArgs:
-    """A node on a host; see `provider/host_node.py` for which change does what."""
+    """The inputs of a `HostNode`. See `provider/host_node.py` for the effects of changes."""
 
     stack: str
     region: str
@@ -264,7 +265,7 @@ class HostNodeArgs:
 
 
 class HostNode(_Resource[HostNodeArgs]):
-    """One server on a host."""
+    """A server on a host."""
 
     endpoint: pulumi.Output[str]
     metrics: pulumi.Output[str]
@@ -272,14 +273,14 @@ class HostNode(_Resource[HostNodeArgs]):
 
 @dataclass(frozen=True, slots=True)
 class EndpointArgs:
-    """One address for all regions.
+    """The inputs of an `Endpoint`.
 
     Attributes:
-        regions: `NAME=URL` each, with blanks nowhere and a comma between the URLs of several nodes;
-            the preferred one first.
-        host: Where it runs; None for this machine.
-        release: What nodes run there.
-        proxy_protocol: The names of the regions that are told each client's address.
+        regions: A `NAME=URL[,URL...]` entry for each region, without spaces, in order of
+            preference.
+        host: The host to run on, or None for this machine.
+        release: The release that the nodes on that host run.
+        proxy_protocol: The names of the regions that receive PROXY protocol headers.
     """
 
     directory: str
@@ -294,18 +295,18 @@ class EndpointArgs:
 
 
 class Endpoint(_Resource[EndpointArgs]):
-    """A process that leads clients to the first region that is well."""
+    """A load balancer that routes clients to the first healthy region."""
 
     endpoint: pulumi.Output[str]
 
 
 @dataclass(frozen=True, slots=True)
 class MonitoringArgs:
-    """What watches all regions; see `provider/monitoring.py`.
+    """The inputs of `Monitoring`. See `provider/monitoring.py`.
 
     Attributes:
-        scraped: `S3_REGION/NODE=URL` of the metrics of each node.
-        host: Where it runs; None for this machine.
+        scraped: An `S3_REGION/NODE=URL` entry for each node's metrics endpoint.
+        host: The host to run on, or None for this machine.
     """
 
     stack: str
@@ -321,7 +322,7 @@ class MonitoringArgs:
 
 
 class Monitoring(_Resource[MonitoringArgs]):
-    """Prometheus and, where it is installed, Grafana."""
+    """Prometheus, and Grafana if it is installed."""
 
     prometheus: pulumi.Output[str]
     grafana: pulumi.Output[str | None]
@@ -330,11 +331,11 @@ class Monitoring(_Resource[MonitoringArgs]):
 
 @dataclass(frozen=True, slots=True)
 class RegionProviderArgs:
-    """Where a region answers and as whom to talk to it.
+    """The endpoint and credentials of a `RegionProvider`.
 
     Attributes:
-        other_endpoints: Of further nodes, with blanks between them.
-        authority: What vouches for its certificate; None for the public authorities.
+        other_endpoints: The endpoints of the region's other nodes, separated by spaces.
+        authority: The region's CA certificate, or None for the public CAs.
     """
 
     endpoint: pulumi.Input[str]
@@ -357,7 +358,7 @@ class Bucket(pulumi.CustomResource):
     """A bucket.
 
     Args:
-        settings: Of `topology.BUCKET_SETTINGS`; one that isn't there is left alone.
+        settings: Values for `topology.BUCKET_SETTINGS`. Omitted settings are not managed.
     """
 
     def __init__(
@@ -375,7 +376,7 @@ class Bucket(pulumi.CustomResource):
 
 @dataclass(frozen=True, slots=True)
 class UserArgs:
-    """A user."""
+    """The inputs of a `User`."""
 
     user: str
     display_name: str | None = None
@@ -383,7 +384,7 @@ class UserArgs:
 
 
 class User(_Resource[UserArgs]):
-    """A user."""
+    """A user with a separate account."""
 
     canonical_id: pulumi.Output[str]
 

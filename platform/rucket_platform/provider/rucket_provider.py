@@ -1,8 +1,8 @@
-"""The provider: hands each request of the engine to the kind of resource it is about.
+"""The Pulumi provider, which dispatches each engine request to the matching resource type.
 
-One instance without configuration carries nodes, credentials and what regions have in common. An
-instance per region, configured with the region's endpoint and root credentials, carries what lives
-in that region.
+An unconfigured instance manages nodes, credentials and shared resources. Each region also has an
+instance that is configured with its endpoint and root credentials, and that manages its buckets,
+users and access keys.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ _DIFF_KINDS = {
 
 
 class RucketProvider(Provider):
-    """Pulumi's view of a Rucket deployment."""
+    """The Pulumi provider for Rucket deployments."""
 
     def __init__(self, substrate: Substrate) -> None:
         self._substrate = substrate
@@ -95,12 +95,12 @@ class RucketProvider(Provider):
         self._kinds = _by_token(_kinds(substrate, self._guard, None))
 
     async def get_schema(self, request: GetSchemaRequest) -> GetSchemaResponse:
-        """Describe the resources, for `pulumi import` and the like."""
+        """Return the schema, which commands such as `pulumi import` need."""
         del request
         return GetSchemaResponse(schema(self._kinds.values()))
 
     async def configure(self, request: ConfigureRequest) -> ConfigureResponse:
-        """Bind this instance to a region, if it was given one."""
+        """Bind this instance to a region if the configuration specifies an endpoint."""
         args = from_engine(request.args)
         given = [key for key in _CONNECTION_KEYS if args.get(key) is not None]
         if given and not is_unknown(args):
@@ -133,7 +133,7 @@ class RucketProvider(Provider):
         )
 
     async def diff(self, request: DiffRequest) -> DiffResponse:
-        """Tell what would change, and how."""
+        """Report which properties would change and whether they force a replacement."""
         kind = self._kind(request.type)
         state = from_engine(request.old_state)
         inputs = from_engine(request.new_inputs)
@@ -151,7 +151,7 @@ class RucketProvider(Provider):
             changes=bool(effects),
             diffs=sorted(effects),
             replaces=sorted(key for key, effect in effects.items() if effect is Effect.REPLACE),
-            # A node's successor needs its ports and its data directory.
+            # A replacement node needs the old node's ports and data directory.
             delete_before_replace=True,
             detailed_diff={
                 key: PropertyDiff(
@@ -162,7 +162,7 @@ class RucketProvider(Provider):
         )
 
     async def create(self, request: CreateRequest) -> CreateResponse:
-        """Create a resource, or predict it."""
+        """Create a resource, or predict its state during a preview."""
         kind = self._kind(request.type)
         inputs = from_engine(request.properties)
         if request.preview:
@@ -170,17 +170,17 @@ class RucketProvider(Provider):
         try:
             resource_id, state = await asyncio.to_thread(kind.create, inputs)
         except HalfMade as error:
-            error.state = to_engine(error.state, kind.secrets)  # which the servicer passes on
+            error.state = to_engine(error.state, kind.secrets)  # The servicer sends this state.
             raise
         return CreateResponse(resource_id, to_engine(state, kind.secrets))
 
     async def read(self, request: ReadRequest) -> ReadResponse:
-        """Look at a resource, to refresh or to import it."""
+        """Read a resource for a refresh or an import."""
         kind = self._kind(request.type)
         state, inputs = from_engine(request.properties), from_engine(request.inputs)
         found = await asyncio.to_thread(kind.read, request.resource_id, state, inputs)
         if found is None:
-            # An answer without an id says that the resource is gone.
+            # An empty ID reports that the resource no longer exists.
             return ReadResponse("")
         return ReadResponse(
             request.resource_id,
@@ -189,7 +189,7 @@ class RucketProvider(Provider):
         )
 
     async def update(self, request: UpdateRequest) -> UpdateResponse:
-        """Change a resource in place, or predict it."""
+        """Update a resource in place, or predict its state during a preview."""
         kind = self._kind(request.type)
         state, inputs = from_engine(request.olds), from_engine(request.news)
         if request.preview:
@@ -207,7 +207,7 @@ class RucketProvider(Provider):
         await asyncio.to_thread(kind.delete, request.resource_id, state)
 
     def _kind(self, types: str) -> ResourceKind:
-        # A URN names the types of all parents too, the resource's own last.
+        # A URN lists the types of all parents, followed by the resource's own type.
         token = types.rpartition("$")[2]
         try:
             return self._kinds[token]

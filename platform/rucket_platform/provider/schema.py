@@ -1,4 +1,4 @@
-"""The provider's schema, as far as the engine needs one: types, inputs and outputs."""
+"""The minimal provider schema that the engine needs: resource types, inputs and outputs."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ _TYPES: dict[str, dict[str, object]] = {
 
 
 def schema(kinds: Iterable[ResourceKind]) -> str:
-    """Write the schema as JSON."""
+    """Return the schema as JSON."""
     texts = ("endpoint", "other_endpoints", "s3_region", "access_key_id", "authority")
     connection = dict.fromkeys(texts, _TEXT)
     connection["secret_access_key"] = {"type": "string", "secret": True}  # type: ignore[dict-item]

@@ -1,7 +1,7 @@
-"""What services beside the nodes have in common, such as the endpoint of all regions.
+"""Shared logic for auxiliary services, such as the load balancer and monitoring.
 
-They run on this machine, in a directory of their own, or on a host. Every change restarts them in
-place, but for another place, which is another service.
+A service runs either in a directory on this machine or on a host. Moving a service replaces it, and
+any other change restarts it in place.
 """
 
 from __future__ import annotations
@@ -36,34 +36,34 @@ _View_co = TypeVar("_View_co", covariant=True)
 
 
 class Services(Protocol[_Plan_contra, _View_co]):
-    """Runs services of a kind. Every method may be repeated."""
+    """Runs services of a given type. All methods are idempotent."""
 
     def ensure(self, plan: _Plan_contra) -> _View_co:
-        """Make it run exactly as planned; leave it alone if it does."""
+        """Start or restart the service unless it is already running as planned."""
 
     def observe(self, plan: _Plan_contra) -> _View_co:
-        """Look at it."""
+        """Return the current state of the service."""
 
     def remove(self, plan: _Plan_contra) -> None:
-        """Stop it."""
+        """Stop and remove the service."""
 
 
 class ServicesByPlace(Generic[_Plan, _View]):
-    """Runs them on this machine, or on the host that a plan names."""
+    """Runs a service on this machine, or on the host that its plan specifies."""
 
     def __init__(self, here: Services[_Plan, _View], on_hosts: Services[_Plan, _View]) -> None:
         self._here, self._on_hosts = here, on_hosts
 
     def ensure(self, plan: _Plan) -> _View:
-        """Make it run exactly as planned; leave it alone if it does."""
+        """Start or restart the service unless it is already running as planned."""
         return self._at(plan).ensure(plan)
 
     def observe(self, plan: _Plan) -> _View:
-        """Look at it."""
+        """Return the current state of the service."""
         return self._at(plan).observe(plan)
 
     def remove(self, plan: _Plan) -> None:
-        """Stop it."""
+        """Stop and remove the service."""
         self._at(plan).remove(plan)
 
     def _at(self, plan: _Plan) -> Services[_Plan, _View]:
@@ -71,10 +71,10 @@ class ServicesByPlace(Generic[_Plan, _View]):
 
 
 class ServiceKind(ABC, Generic[_Plan, _View]):
-    """What is done with a resource that is such a service.
+    """The base class of the resource types for auxiliary services.
 
     Attributes:
-        compared: The inputs that can differ from what runs.
+        compared: The inputs that are compared with the state to detect changes.
     """
 
     compared: tuple[str, ...]
@@ -86,29 +86,29 @@ class ServiceKind(ABC, Generic[_Plan, _View]):
 
     @abstractmethod
     def plan(self, values: Mapping[str, Any]) -> _Plan:
-        """What inputs or a recorded state describe."""
+        """Build a plan from inputs or from recorded state."""
 
     @abstractmethod
     def state(self, inputs: Properties, seen: _View) -> Properties:
-        """What is recorded of a service that was looked at."""
+        """Build the state from the inputs and an observation."""
 
     def check(self, inputs: Properties) -> dict[str, str]:
-        """Nothing can be wrong that the topology hasn't judged."""
+        """Accept all inputs, which the topology has validated."""
         del inputs
         return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
-        """Tell what differs from what was declared last, or was found by refresh."""
+        """Compare the inputs with the recorded or refreshed state."""
         in_place = changed((*self.compared, "host", "start_timeout_s", "status"), state, inputs)
         elsewhere = changes_of_place(state, inputs)
         return dict.fromkeys(in_place, Effect.UPDATE) | dict.fromkeys(elsewhere, Effect.REPLACE)
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
-        """Start it, or take over one that already runs as declared."""
+        """Start the service, or adopt a service that is already running as declared."""
         return inputs["directory"], self._ensured(inputs)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
-        """Restart it if it has to go by something else; heal it."""
+        """Restart the service to apply new inputs or to repair it."""
         del resource_id
         try:
             return self._ensured(inputs)
@@ -119,13 +119,13 @@ class ServiceKind(ABC, Generic[_Plan, _View]):
             return {**state, "status": NodeStatus.UNREACHABLE.value}
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
-        """Look whether it runs."""
+        """Check whether the service is running."""
         if not state:
             raise ResourceRefused(f"{resource_id} can't be imported; declare it in the stack file")
         return Found(self.state(inputs, self._services.observe(self.plan(inputs))), inputs)
 
     def delete(self, resource_id: str, state: Properties) -> None:
-        """Stop it, unless its host is lost."""
+        """Stop the service, unless its host has been declared lost."""
         del resource_id
         plan = self.plan(state)
         if plan.host is None or plan.host.name not in lost_hosts():

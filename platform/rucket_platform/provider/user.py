@@ -1,4 +1,4 @@
-"""`rucket:platform:User`: a user of a region; its id is its name."""
+"""`rucket:platform:User`: a user of a region. The resource ID is the user's name."""
 
 from __future__ import annotations
 
@@ -29,21 +29,21 @@ class UserKind:
         self._connection = connection
 
     def check(self, inputs: Properties) -> dict[str, str]:
-        """Details can be changed, not taken away: an absent one is left to the server."""
+        """Reject empty details, which cannot be cleared. Omitted details are not managed."""
         return {key: "must not be empty" for key in _DETAILS if inputs.get(key) == ""}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
-        """Another name is another user; declared details change in place."""
+        """Replace the user if its name changes, and update declared details in place."""
         declared = [key for key in _DETAILS if inputs.get(key) is not None]
         effects = dict.fromkeys(changed(declared, state, inputs), Effect.UPDATE)
         return effects | dict.fromkeys(changed(("user",), state, inputs), Effect.REPLACE)
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
-        """Predict; the server gives a new user its canonical id."""
+        """Predict the state. A new user's canonical ID is unknown until the server assigns it."""
         return {**inputs, "canonical_id": state.get("canonical_id", UNKNOWN)}
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
-        """Create it, or take over one that the admin API made: kept data leaves them."""
+        """Create the user, or adopt an API-created user that remains in kept data."""
         name = inputs["user"]
         admin = self._admin()
         existing = admin.find_user(name)
@@ -52,7 +52,7 @@ class UserKind:
             try:
                 return name, _state(inputs, admin.create_user(name, **details))
             except AdminApiError:
-                # It may have come from another region meanwhile.
+                # The user may have just been replicated from another region.
                 existing = admin.find_user(name)
                 if existing is None:
                     raise
@@ -61,7 +61,7 @@ class UserKind:
         return name, self.update(name, {}, inputs)
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
-        """Look whether it is there and as declared; a region that is down keeps what was known."""
+        """Read the user's declared details. If the region is down, keep the recorded state."""
         try:
             record = self._admin().find_user(resource_id)
         except ServerUnreachable:
@@ -75,13 +75,13 @@ class UserKind:
         return Found(_state({key: seen[key] for key in declared}, record), declared)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
-        """Change the details that are declared."""
+        """Update the declared details."""
         del state
         details = {key: inputs.get(key) for key in _DETAILS}
         return _state(inputs, self._admin().update_user(resource_id, **details))
 
     def delete(self, resource_id: str, state: Properties) -> None:
-        """Delete it with its access keys; the server refuses while it owns buckets."""
+        """Delete the user and its access keys. The server refuses if the user owns buckets."""
         del state
         self._admin().delete_user(resource_id)
 

@@ -65,7 +65,7 @@ _PIPE_WIDTH = 240
 
 
 class Commands:
-    """The commands, on one stack. Results go to stdout, everything else to stderr."""
+    """The commands that operate on a stack. Results go to stdout, and progress goes to stderr."""
 
     def __init__(self, workspace: Workspace) -> None:
         self._workspace = workspace
@@ -76,7 +76,7 @@ class Commands:
             self._progress.say(f"using the Pulumi backend {without_secrets(workspace.backend_url)}")
 
     def up(self) -> int:
-        """Deploy, and say how to use it."""
+        """Deploy the stack and print usage examples."""
         stack = self._workspace.stack
         self._require_a_region_that_stays()
         changes = self._engine.up()
@@ -107,20 +107,22 @@ class Commands:
             require_one_that_stays(read_outputs(outputs), separate)
 
     def finish(self) -> int:
-        """Have each region's release write its own formats, which the one before can't read."""
+        """Finalize the upgrade in each region, enabling formats that the old release cannot
+        read.
+        """
         for line in finish_upgrades(read_outputs(self._engine.outputs()).regions):
             _print(line)
         return 0
 
     def reboot(self) -> int:
-        """Reboot the hosts, one after another."""
+        """Reboot the hosts one at a time."""
         nodes = [
             one["outputs"] for one in self._engine.resources() if one["type"] == HostNodeKind.token
         ]
         if not nodes:
             raise StackError(f"stack {self._workspace.stack} has no hosts")
         skipped = []
-        # Region after region.
+        # Finish each region before starting the next.
         for node in sorted(nodes, key=lambda one: (str(one["region"]), str(one["node"]))):
             plan = host_plan(node)
             with self._progress.step(f"rebooting {plan.host.name}", usually="some minutes"):
@@ -135,7 +137,7 @@ class Commands:
         return 0
 
     def rollback(self) -> int:
-        """Have hosts and pods run the release that they ran before this one."""
+        """Roll hosts and pods back to the previous release."""
         variables = releases_before(self._engine.resources(), self._workspace.stack_file)
         if not variables:
             raise StackError(
@@ -167,20 +169,20 @@ class Commands:
             _print("\n" + line_for_unfinished(unfinished, stack, has_rollback=can_go_back))
 
     def down(self) -> int:
-        """Remove everything, data as declared."""
+        """Destroy the stack, keeping or deleting its data as declared."""
         removed = self._engine.destroy()
         self._workspace.authority_file.unlink(missing_ok=True)
         _print(f"{removed} removed; nothing of stack {self._workspace.stack} runs")
         return 0
 
     def status(self) -> int:
-        """Show the nodes as they are, and what replicates between regions; 1 unless all run."""
+        """Show the live status of nodes and replication. Returns 1 unless everything is running."""
         resources = self._engine.resources()
         nodes = look_at_nodes(resources, ByImage())
         if not nodes:
             _print(f"stack {self._workspace.stack} has no nodes")
             return 0
-        # A pipe has no width; a table folded to 80 columns could not be read by a program.
+        # Use a wide layout in a pipe, because a table wrapped at 80 columns is hard to parse.
         width = None if sys.stdout.isatty() else _PIPE_WIDTH
         console = Console(width=width)
         console.print(table_of(nodes))
@@ -213,17 +215,18 @@ class Commands:
         return 0
 
     def env(self) -> int:
-        """Print shell commands that make `pulumi`, typed in the project, work on this stack."""
+        """Print shell commands that configure plain `pulumi` for this stack."""
         self._engine.create_stack()
         for name in overriding_variables(self._workspace):
             _print(f"unset {name}")
-        # Not what vouches for the nodes: the engine, which may ask AWS, would trust nothing else.
+        # Do not export the nodes' CA. The engine may need to call AWS, and would trust only that
+        # CA.
         for name, value in environment(self._workspace, self._tools).items():
             _print(f"export {name}={shlex.quote(value)}")
         return 0
 
     def credentials(self, region_name: str | None, user_name: str | None) -> int:
-        """Print shell commands that give S3 clients a region's credentials, or those of all."""
+        """Print shell commands that configure S3 clients for a region or the load balancer."""
         deployment = read_outputs(self._engine.outputs())
         authority_file = write_authority(deployment, self._workspace.authority_file)
         if region_name is None and deployment.endpoint is not None:
@@ -241,7 +244,7 @@ class Commands:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Run one command; 0 if it did what was asked."""
+    """Run a command and return its exit code."""
     options = _parser().parse_args(arguments)
     if not uses_make():  # messages repeat the stack as the user spelled it
         os.environ[STACK_VARIABLE] = options.stack or os.environ.get(STACK_VARIABLE, "")

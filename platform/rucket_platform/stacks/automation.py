@@ -1,4 +1,4 @@
-"""Runs the engine through the Automation API: one stack of one project."""
+"""Runs the Pulumi engine on a stack through the Automation API."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from rucket_platform.tools.pinned import ToolSet
     from rucket_platform.tools.progress import Progress
 
-# Nodes of a new region wait for each other, however few cores this machine has.
+# The nodes of a new cluster wait for each other, so parallelism must not depend on the core count.
 _PARALLEL = 128
 
 
@@ -46,7 +46,7 @@ class _PulumiAt(automation.PulumiCommand):
 
 
 class Engine:
-    """The engine, working on one stack."""
+    """Runs Pulumi operations on a single stack."""
 
     def __init__(self, workspace: Workspace, tools: ToolSet, progress: Progress) -> None:
         self._workspace = workspace
@@ -54,17 +54,17 @@ class Engine:
         self._environment = dict(environment(workspace, tools))
         self._command = _PulumiAt(tools.pulumi)
         self._selected: automation.Stack | None = None
-        # `up` ends with them, and asking again takes two more runs of the engine.
+        # Cache the outputs of `up`, because fetching them again takes two more engine runs.
         self._outputs_of_up: automation.OutputMap | None = None
 
     def create_stack(self) -> None:
-        """Create the stack's state unless it is there.
+        """Create the stack's state if it does not exist.
 
-        It is created from a project file elsewhere: the engine writes into the stack file beside
-        it how secrets are encrypted, and ours is checked in.
+        With a private backend, the stack is created from a temporary project. Otherwise the engine
+        would write its encryption settings into the checked-in stack file.
         """
         prepare(self._workspace)
-        if self._is_known():  # creating takes the lock, which a cut-off `up` may have left
+        if self._is_known():  # Creating needs the lock, which an interrupted `up` may still hold.
             return
         workspace = self._workspace
         if not workspace.stack_file.exists():
@@ -81,10 +81,10 @@ class Engine:
                 )
 
     def up(self) -> int:
-        """Deploy; return how many resources changed.
+        """Deploy the stack and return the number of changed resources.
 
         Raises:
-            StackError: Something could not be deployed; the text says what, and why.
+            StackError: The deployment failed. The message names the resources and the reasons.
         """
         self.create_stack()
         return self._work(
@@ -105,10 +105,10 @@ class Engine:
         )
 
     def destroy(self) -> int:
-        """Remove everything, data as declared; return how many resources that were.
+        """Destroy the stack and return the number of removed resources.
 
         Raises:
-            StackError: Something could not be removed.
+            StackError: A resource could not be removed.
         """
         self.require_stack()
         return self._work(
@@ -118,7 +118,7 @@ class Engine:
         )
 
     def outputs(self) -> dict[str, Any]:
-        """Return the stack's outputs, secrets in clear.
+        """Return the stack's outputs with secrets decrypted.
 
         Raises:
             StackError: Nothing has been deployed.
@@ -131,7 +131,7 @@ class Engine:
         return found
 
     def last_outputs(self) -> dict[str, Any]:
-        """Return the same; nothing where nothing has been deployed."""
+        """Like `outputs`, but returns an empty dict if nothing has been deployed."""
         if not self._is_known():
             return {}
         with _translated():
@@ -139,17 +139,17 @@ class Engine:
         return {name: output.value for name, output in outputs.items()}
 
     def resources(self) -> list[dict[str, Any]]:
-        """Return the resources as the state records them, secrets in clear."""
+        """Return the resources recorded in the state, with secrets decrypted."""
         self.require_stack()
         with _translated():
             deployment = self._stack().export_stack().deployment or {}
         return list(deployment.get("resources") or [])
 
     def require_stack(self) -> None:
-        """Return if the stack has ever been brought up.
+        """Verify that the stack has been deployed at least once.
 
         Raises:
-            StackError: It has not.
+            StackError: The stack does not exist.
         """
         if not self._is_known():
             raise StackError(
@@ -171,7 +171,7 @@ class Engine:
         return True
 
     def _salt(self) -> str | None:
-        """Of the secrets in a state that can't be looked into."""
+        """Fetch the encryption salt from a backend whose files cannot be read directly."""
         if self._workspace.has_files:
             return None
         deployment = self._stack().export_stack().deployment or {}
@@ -191,7 +191,7 @@ class Engine:
             self._progress.say(f"the last run was cut off: {dropped} operations are begun again")
         log = EngineLog(self._workspace.engine_log)
         step = self._progress.step(f"{title} {self._workspace.stack}", usually=usually)
-        # Ctrl-C reaches the engine, too, which gives its lock back only while it is listened to.
+        # Ctrl-C also reaches the engine. Keep reading its output so that it can release its lock.
         with step as show, without_salt(self._workspace, self._salt), interrupts_deferred():
             display = EngineDisplay(self._progress, show, is_preview=is_preview)
             try:
@@ -254,7 +254,7 @@ def _translated() -> Iterator[None]:
 
 def _plain(error: automation.CommandError) -> str:
     text = str(error)
-    # The engine gives no code for this one.
+    # The engine has no error code for a wrong passphrase.
     if "incorrect passphrase" in text:
         return (
             "the passphrase does not open this stack's secrets: the passphrase file is another "

@@ -1,4 +1,4 @@
-"""Shows what the engine does, one line for each resource that it changes."""
+"""Displays the engine's progress, with a line for each changed resource."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ _VERBS: dict[OpType, tuple[str, str]] = {
     OpType.DELETE_REPLACED: ("-", "removed, to be replaced"),
     OpType.IMPORT: ("=", "imported"),
 }
-# What the engine adds to an error that has been told already.
+# Generic messages that the engine appends after the actual error.
 _NOISE = (
     "update failed",
     "preview failed",
     "an unhandled error occurred: program exited with non-zero exit code",
 )
-_LIST_OF_ONE = "1 error occurred:\n\t* "  # before the error of a resource that is half made
+_LIST_OF_ONE = "1 error occurred:\n\t* "  # Precedes the error of a partially created resource.
 _KINDS = {
     "rucket:platform:Node": "node",
     "rucket:platform:HostNode": "node",
@@ -45,11 +45,11 @@ _KINDS = {
 
 
 class EngineDisplay:
-    """Turns the engine's events into lines.
+    """Converts engine events to progress lines.
 
     Attributes:
-        problems: What the engine called an error, in order.
-        change_count: How many resources it changed, or would change in a preview.
+        problems: The errors that the engine reported, in order.
+        change_count: The number of resources that changed, or that would change in a preview.
     """
 
     def __init__(
@@ -63,7 +63,7 @@ class EngineDisplay:
         self.change_count = 0
 
     def on_event(self, event: EngineEvent) -> None:
-        """Take one event."""
+        """Handle an engine event."""
         if event.resource_pre_event is not None:
             step = event.resource_pre_event.metadata
             if step.type in _KINDS and step.op in _VERBS:
@@ -98,7 +98,7 @@ class EngineDisplay:
 
 
 class EngineLog:
-    """Keeps all that the engine writes, for when a line is not enough."""
+    """Saves the engine's complete output to a file for troubleshooting."""
 
     def __init__(self, path: Path) -> None:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)

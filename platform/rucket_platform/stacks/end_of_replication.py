@@ -1,7 +1,7 @@
-"""Refuses an `up` that ends replication and replaces all regions at once.
+"""Refuses an `up` that disables replication and replaces all regions at the same time.
 
-Where one of them stays, `rucket_platform.provider.end_of_replication` refuses that, also for plain
-pulumi commands. Here nothing stays that the provider would be asked about.
+If any region remains, `rucket_platform.provider.end_of_replication` performs this check, which also
+covers plain `pulumi` commands. If none remains, the provider has no resource to check.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ if TYPE_CHECKING:
 
 
 def separate_regions(stack_file: Path) -> frozenset[str] | None:
-    """The names of the regions that a stack file declares; None if they replicate.
+    """Return the region names in a stack file, or None if the regions replicate.
 
-    None as well where the file is wrong: the engine says in which way.
+    Also returns None for an invalid file, whose errors the engine reports later.
     """
     if not stack_file.exists():
         return None
@@ -39,14 +39,14 @@ def separate_regions(stack_file: Path) -> frozenset[str] | None:
 
 
 def require_one_that_stays(deployment: DeploymentOutputs, separate: frozenset[str]) -> None:
-    """Return if a region stays of those that replicate, or they are given up.
+    """Require that a replicating region remains, unless all regions have been given up.
 
     Args:
-        deployment: As it is.
-        separate: The names of the regions that it is to have, which don't replicate.
+        deployment: The current deployment.
+        separate: The names of the declared regions, which do not replicate.
 
     Raises:
-        StackError: None does; the text says what to do.
+        StackError: No region would remain. The message explains what to do.
     """
     names = [region.name for region in deployment.regions]
     if deployment.replicates and not separate & {*names} and {*names} - lost_regions():

@@ -1,4 +1,4 @@
-"""The stack's outputs as values; the only place that knows their form."""
+"""Typed access to a stack's outputs. No other module depends on their raw format."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ MASK = "********"
 
 @dataclass(frozen=True, slots=True)
 class UserOutputs:
-    """A declared user with its access keys: pairs of id and secret."""
+    """A declared user and its access keys, as (ID, secret) pairs."""
 
     name: str
     access_keys: tuple[tuple[str, str], ...] = field(repr=False)
@@ -26,11 +26,11 @@ class UserOutputs:
 
 @dataclass(frozen=True, slots=True)
 class RegionOutputs:
-    """Where a region answers and as whom to talk to it.
+    """The endpoints and credentials of a region.
 
     Attributes:
-        authority: In PEM, what vouches for its certificates; None for the public authorities.
-        pods: None unless it is in Kubernetes.
+        authority: The region's CA certificate in PEM format, or None for the public CAs.
+        pods: The region's pods if it runs in Kubernetes.
     """
 
     name: str
@@ -46,15 +46,15 @@ class RegionOutputs:
 
 @dataclass(frozen=True, slots=True)
 class DeploymentOutputs:
-    """All regions, and what they have in common.
+    """The outputs of all regions and their shared services.
 
     Attributes:
-        endpoint: Leads to whichever region is well; None where there is none.
-        preferred_region: Where it leads as long as that one is well.
-        endpoint_has_public_certificate: Whether clients trust it by themselves, whatever vouches
-            for the nodes.
-        replicates: Whether what is written to one region is read in all.
-        monitoring: URLs of what watches them, by their names; empty if nothing does.
+        endpoint: The URL of the load balancer, or None if there is none.
+        preferred_region: The region that the load balancer uses while that region is healthy.
+        endpoint_has_public_certificate: Whether the load balancer has a publicly trusted
+            certificate, regardless of the nodes' CA.
+        replicates: Whether the regions replicate to each other.
+        monitoring: The URLs of the monitoring services by name. Empty without monitoring.
     """
 
     regions: tuple[RegionOutputs, ...]
@@ -65,10 +65,10 @@ class DeploymentOutputs:
     monitoring: Mapping[str, str] = field(default_factory=dict)
 
     def find_user(self, region: RegionOutputs, name: str) -> UserOutputs:
-        """Find a declared user of a region; of regions that replicate each has those of all.
+        """Find a declared user of a region. Replicating regions share all their users.
 
         Raises:
-            StackError: There is none of that name with an access key.
+            StackError: No user with that name has an access key.
         """
         users = region.users
         if self.replicates:
@@ -83,7 +83,7 @@ class DeploymentOutputs:
 
 
 def read_outputs(outputs: Mapping[str, Any]) -> DeploymentOutputs:
-    """Read the engine's outputs."""
+    """Parse the stack outputs that the engine returns."""
     return DeploymentOutputs(
         regions=tuple(_region(name, body) for name, body in outputs["regions"].items()),
         endpoint=outputs.get("endpoint"),
@@ -97,8 +97,8 @@ def read_outputs(outputs: Mapping[str, Any]) -> DeploymentOutputs:
 
 
 def write_authority(deployment: DeploymentOutputs, file: Path) -> Path | None:
-    """Write what vouches for the certificates where clients find it; None where none is needed."""
-    # All regions of a deployment have the same.
+    """Write the CA certificate to `file` and return its path, or None if clients need none."""
+    # All regions of a deployment share the same CA.
     authority = next((region.authority for region in deployment.regions if region.authority), None)
     if authority is None:
         return None
@@ -109,10 +109,10 @@ def write_authority(deployment: DeploymentOutputs, file: Path) -> Path | None:
 
 
 def find_region(regions: tuple[RegionOutputs, ...], name: str | None) -> RegionOutputs:
-    """Find a region by name; without one, the only region there is.
+    """Find a region by name. The name may be omitted if there is only one region.
 
     Raises:
-        StackError: It can't be told which is meant.
+        StackError: The region is unknown or ambiguous.
     """
     known = ", ".join(region.name for region in regions)
     if name is None:
@@ -128,11 +128,11 @@ def find_region(regions: tuple[RegionOutputs, ...], name: str | None) -> RegionO
 def as_json(
     deployment: DeploymentOutputs, *, show_secrets: bool, authority_file: Path | None = None
 ) -> dict[str, Any]:
-    """Write the outputs as one JSON object; secrets only if asked for.
+    """Convert the outputs to a JSON object.
 
     Args:
-        show_secrets: Whether they are asked for.
-        authority_file: Has what vouches for the certificates, where clients have to be told.
+        show_secrets: Whether to include secrets instead of masking them.
+        authority_file: The path of the CA certificate, if clients need it.
     """
     common = {
         "replicates": deployment.replicates or None,

@@ -1,7 +1,7 @@
-"""Commands that work when pasted into the user's shell.
+"""Generates example commands that the user can paste into a shell.
 
-None of them shows a secret: the first puts the credentials into the shell's environment, where
-the others find them.
+The examples contain no secrets. The first command exports the credentials to the environment, where
+the remaining commands find them.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 def lines_for_all(deployment: DeploymentOutputs) -> list[str]:
-    """List the lines that `up` prints for all regions together; none where they share nothing."""
+    """Return the lines that `up` prints about replication and shared services, if any."""
     names = [region.name for region in deployment.regions]
     lines = []
     if deployment.replicates and len(names) > 1:
@@ -31,7 +31,7 @@ def lines_for_all(deployment: DeploymentOutputs) -> list[str]:
 
 
 def lines_for(region: RegionOutputs, stack: str) -> list[str]:
-    """List the lines that `up` prints for one region."""
+    """Return the lines that `up` prints for a region."""
     endpoint = region.endpoints[0]
     bucket = f"hello-{region.name}"
     sample = "README.md" if uses_make() else "/etc/os-release"
@@ -44,7 +44,7 @@ def lines_for(region: RegionOutputs, stack: str) -> list[str]:
         f"endpoint_url='{endpoint}').get_paginator('list_objects_v2')"
         f".paginate(Bucket='{bucket}')), 'objects')"
     )
-    # Other than the rest, it doesn't go by the variable.
+    # Unlike the other clients, rclone does not use AWS_CA_BUNDLE.
     trusted = '--ca-cert "$AWS_CA_BUNDLE" ' if region.authority else ""
     title = f"{region.name}: "
     nodes = [
@@ -67,13 +67,13 @@ def exports_for(
     endpoint: str,
     authority_file: Path | None = None,
 ) -> list[str]:
-    """List shell commands that make S3 clients use this region as root, or as `user`.
+    """Return shell commands that configure S3 clients for a region.
 
     Args:
-        region: Whose credentials are wanted.
-        user: One of its declared users; None for root.
-        endpoint: Which of its nodes to use, or the one that leads to all regions.
-        authority_file: Has what vouches for its certificate, if clients have to be told.
+        region: The region whose credentials are exported.
+        user: A declared user, or None for root.
+        endpoint: The URL of a node or of the load balancer.
+        authority_file: The path of the CA certificate, if clients need it.
     """
     access_key_id, secret = (region.access_key_id, region.secret_access_key)
     if user is not None:
@@ -86,7 +86,7 @@ def exports_for(
         "AWS_ENDPOINT_URL_S3": endpoint,
         **({} if authority_file is None else {"AWS_CA_BUNDLE": str(authority_file)}),
     }
-    # Left from another session, these would win over the pair.
+    # Stale values of these variables would override the exported credentials.
     cleared = "unset AWS_SESSION_TOKEN AWS_PROFILE"
     return [
         cleared,

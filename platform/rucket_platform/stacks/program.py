@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 def stack_topology() -> Topology:
-    """Read `rucket:topology`; secret values in it arrive decrypted."""
+    """Read the `rucket:topology` configuration, with its secret values decrypted."""
     text = pulumi.runtime.config.get_config("rucket:topology")
     if text is None:
         raise TopologyError("rucket:topology", f"is missing in Pulumi.{pulumi.get_stack()}.yaml")

@@ -47,16 +47,16 @@ def locks(workspace: Workspace) -> list[Lock]:
                 Lock(path, int(body["pid"]), str(body["hostname"]), str(body["timestamp"]))
             )
         except (FileNotFoundError, ValueError, KeyError):
-            # Released meanwhile, or cut off while it was written: the latter is as good as dead.
+            # The lock was just released or only partly written. Treat its holder as dead.
             found.append(Lock(path, 0, socket.gethostname(), "an unknown time"))
     return [lock for lock in found if lock.path.exists()]
 
 
 def break_stale_locks(workspace: Workspace) -> bool:
-    """Remove locks whose holder is dead; True if there were any.
+    """Remove the locks of dead processes, and return whether there were any.
 
     Raises:
-        StackError: Somebody is at work on the stack.
+        StackError: A running process or another machine holds a lock.
     """
     stale = locks(workspace)
     for lock in stale:
@@ -81,7 +81,7 @@ def drop_pending_operations(workspace: Workspace, stack: automation.Stack) -> in
     Raises:
         StackError: The creation of another provider's resource was interrupted.
     """
-    # Asking the engine takes a while, and nearly always there are none.
+    # Check the file first, because exporting the state is slow and is rarely needed.
     if workspace.has_files:
         checkpoint = workspace.checkpoint.read_text(encoding="utf-8")
         if "pending_operations" not in checkpoint:

@@ -1,6 +1,6 @@
-"""The admin API of a stack's regions: at their endpoints, or from within their pods.
+"""Accesses the admin API of a stack's regions, either directly or from inside their pods.
 
-A region in Kubernetes may have no address that this machine reaches.
+A region in Kubernetes may have no address that this machine can reach.
 """
 
 from __future__ import annotations
@@ -27,32 +27,32 @@ _OF_EARLIER_RELEASE: Final = "No such option"
 
 
 class PodAdmin:
-    """The methods of `AdminClient` that stacks use, by the command `rucket` in a pod.
+    """A subset of `AdminClient` that runs the `rucket` command in a pod.
 
-    Each raises ServerUnreachable where that fails.
+    Every method raises `ServerUnreachable` if the command fails.
 
     Args:
-        pod: As `pod/NAME`; None for one that is ready.
+        pod: The pod as `pod/NAME`, or None for any ready pod.
     """
 
     def __init__(self, pods: Pods, pod: str | None = None) -> None:
         self._pods, self._pod = pods, pod
 
     def is_upgrade_finished(self) -> bool:
-        """Tell whether the region's release writes its own formats; earlier ones don't say."""
+        """Return whether the upgrade is finalized. Assumes so if the pod does not report it."""
         return bool(self._upgrade().get("is_finished", True))
 
     def newest_version(self) -> int:
-        """Ask for the newest cluster version that the pod's release knows; 0 if it doesn't say."""
+        """Return the newest cluster version that the pod supports, or 0 if it is not reported."""
         return int(self._upgrade().get("newest_version", 0))
 
     def finish_upgrade(self) -> None:
-        """Have the region's release write its own formats; refused while a node runs another."""
+        """Finalize the upgrade to enable new formats. Refused while nodes run mixed releases."""
         with _as_unreachable():
             self._pods.execute(self._pod, _FINISH)
 
     def geo_status(self) -> GeoStatus:
-        """Ask how far other regions are."""
+        """Return the region's replication status."""
         with _as_unreachable():
             return self._pods.geo_status()
 
@@ -67,7 +67,7 @@ class PodAdmin:
 
 
 def admin_of(region: RegionOutputs, endpoint: str | None = None) -> AdminClient | PodAdmin:
-    """The region's admin API, at `endpoint` or by a node that is ready."""
+    """Return an admin client for the region, using `endpoint` or else a ready node."""
     if region.pods is not None:
         return PodAdmin(region.pods)
     return AdminClient(
@@ -82,10 +82,10 @@ def admin_of(region: RegionOutputs, endpoint: str | None = None) -> AdminClient 
 
 
 def admins_of_nodes(region: RegionOutputs) -> list[AdminClient | PodAdmin]:
-    """The admin API of each of the region's nodes.
+    """Return an admin client for each node of the region.
 
     Raises:
-        ServerUnreachable: Kubernetes doesn't say which pods it has.
+        ServerUnreachable: The pods could not be listed.
     """
     if region.pods is None:
         return [admin_of(region, endpoint) for endpoint in region.endpoints]

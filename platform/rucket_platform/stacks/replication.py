@@ -1,4 +1,4 @@
-"""How far the regions of a deployment are with what is written to the others, as each says now."""
+"""Queries and displays the live replication status of a deployment's regions."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ _COLOURS = {"following": "green", "filling": "yellow", "waiting": "yellow", "sta
 
 @dataclass(frozen=True, slots=True)
 class RegionReport:
-    """What a region says.
+    """The replication status that a region reported.
 
     Attributes:
-        endpoint: The node that was asked.
-        status: None where it doesn't say anything.
+        endpoint: The endpoint of the node that was queried.
+        status: None if the query failed.
     """
 
     name: str
@@ -37,12 +37,12 @@ class RegionReport:
 
 
 def ask_regions(regions: Iterable[RegionOutputs]) -> tuple[RegionReport, ...]:
-    """Ask each region, by one of its nodes that is ready."""
+    """Query the replication status of each region through a ready node."""
     return tuple(_ask(region) for region in regions)
 
 
 def replication_table(reports: tuple[RegionReport, ...]) -> Table:
-    """Draw what each region has yet to send to each other one."""
+    """Build a table of the replication backlog between each pair of regions."""
     table = Table(box=None, pad_edge=False)
     for column in ("from", "to", "state", "lag", "on its way", "conflicts", "why"):
         table.add_column(column, no_wrap=column != "why", overflow="fold")
@@ -69,7 +69,7 @@ def replication_table(reports: tuple[RegionReport, ...]) -> Table:
 
 
 def lines_for_separate(reports: tuple[RegionReport, ...], stack: str) -> list[str]:
-    """A line for each region that doesn't replicate yet, because it had data before it was told."""
+    """Return a hint for each region that has existing data and must be joined manually."""
     return [
         f"{report.name} has data from before, and goes on by itself until you join it to the "
         f'others: eval "$({command("credentials", stack, region=report.name)})" && '

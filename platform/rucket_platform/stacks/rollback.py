@@ -1,4 +1,7 @@
-"""What a rollback goes back to, by the state: an upgrade that failed leaves the outputs."""
+"""Finds the release that a rollback returns to.
+
+The release is read from the resource state, because a failed upgrade does not update the outputs.
+"""
 
 from __future__ import annotations
 
@@ -18,18 +21,18 @@ if TYPE_CHECKING:
 
 
 def has_rollback(resources: Sequence[Mapping[str, Any]]) -> bool:
-    """Whether a stack is on hosts or in Kubernetes, which know the release before."""
+    """Whether the stack runs on hosts or in Kubernetes, which record the previous release."""
     return any(one["type"] in {HostCheckKind.token, HelmReleaseKind.token} for one in resources)
 
 
 def releases_before(resources: Sequence[Mapping[str, Any]], stack_file: Path) -> dict[str, str]:
-    """The variables that have `up` deploy what hosts and pods ran before, where known."""
+    """Return the environment variables that make `up` deploy the previous release or image."""
     checks, releases = (
         [one["outputs"] for one in resources if one["type"] == kind.token]
         for kind in (HostCheckKind, HelmReleaseKind)
     )
     declared = _declared_image(stack_file)
-    # A region whose upgrade has failed, or wasn't begun, is still noted with the image before.
+    # A region whose upgrade failed or never started still has the previous image as `image`.
     images = [one.get(key) for key in ("image", "previous_image") for one in releases]
     found = {
         RELEASE: checks[0].get("previous_release") if checks else None,
@@ -39,7 +42,7 @@ def releases_before(resources: Sequence[Mapping[str, Any]], stack_file: Path) ->
 
 
 def _declared_image(stack_file: Path) -> str | None:
-    """None as well where the file is wrong: the engine says in which way."""
+    """Return the stack file's image, or None if it is missing or the file is invalid."""
     if not stack_file.exists():
         return None
     try:

@@ -1,8 +1,8 @@
-"""Keeps the engine's salt out of the stack files, which are checked in.
+"""Keeps Pulumi's encryption salt out of checked-in stack files.
 
-Whenever the engine reads a stack file it writes into it how secrets are encrypted: a salt that
-belongs to this machine's passphrase and means nothing elsewhere. The state holds it as well, and
-`rucketctl env` makes Pulumi read it from there. A file with encrypted values keeps its salt.
+The engine writes a salt into every stack file that it reads. The salt belongs to this machine's
+passphrase and is useless elsewhere. The state also holds the salt, and `rucketctl env` makes Pulumi
+read it from there. A file that contains encrypted values keeps its salt.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ _ENCRYPTED_VALUE = re.compile(r"\bsecure:")
 def without_salt(
     workspace: Workspace, ask_engine: Callable[[], str | None] | None = None
 ) -> Iterator[None]:
-    """Let the engine work; afterwards the stack file is as it was, without this state's salt.
+    """Restore the stack file after the block, without the salt that the state already holds.
 
     Args:
-        workspace: Whose stack file.
-        ask_engine: Tells the salt of a state that isn't in a directory.
+        workspace: The workspace that owns the stack file.
+        ask_engine: Returns the salt of a state that is not stored in a local directory.
 
     Raises:
-        UnreadableFile: The stack file isn't text that the engine could read.
+        UnreadableFile: The stack file has an encoding that the engine cannot read.
     """
     if workspace.stack_file.exists():
         check_stack_file_encoding(workspace.stack_file)
@@ -55,7 +55,7 @@ def without_salt(
 
 
 def remove_salt(text: str, state_salt: str | None) -> str:
-    """Take out a salt that the state has too, unless values of the file are encrypted with it."""
+    """Remove the salt if it matches the state's and the file has no encrypted values."""
     found = _SALT_LINE.search(text)
     if found is None or found[1] != state_salt or _ENCRYPTED_VALUE.search(text):
         return text

@@ -1,4 +1,4 @@
-"""Looks at the nodes of a stack as they are now, whatever the state says."""
+"""Reads the live status of a stack's nodes and services, regardless of their recorded status."""
 
 from __future__ import annotations
 
@@ -38,11 +38,11 @@ _COLOURS = {NodeStatus.RUNNING: "green", NodeStatus.NOT_READY: "yellow"}
 
 @dataclass(frozen=True, slots=True)
 class NodeView:
-    """One line of the table: a node, or all pods of a region in Kubernetes.
+    """A row of the status table: a node, or all pods of a region in Kubernetes.
 
     Attributes:
-        used_bytes: None where nobody knows.
-        failure: The reason why the Kubernetes of the pods doesn't answer.
+        used_bytes: The disk usage, or None if it is unknown.
+        failure: The error if the Kubernetes cluster is unreachable.
     """
 
     region: str
@@ -59,7 +59,7 @@ class NodeView:
 
 @dataclass(frozen=True, slots=True)
 class EndpointView:
-    """The endpoint that leads to whichever region is well."""
+    """The URL and status of a load balancer."""
 
     url: str
     status: NodeStatus
@@ -68,7 +68,7 @@ class EndpointView:
 def look_at_nodes(
     resources: Iterable[Mapping[str, Any]], substrate: Substrate
 ) -> tuple[NodeView, ...]:
-    """Look at every node that the state knows, wherever it runs."""
+    """Check every node in the state, on any substrate."""
     looks: dict[str, Callable[[Mapping[str, Any]], NodeView]] = {
         _NODE_TYPE: lambda outputs: _look(outputs, substrate),
         _HOST_NODE_TYPE: _look_at_host,
@@ -80,7 +80,7 @@ def look_at_nodes(
         return outputs, looks[resource["type"]](outputs)
 
     found = [one for one in resources if one["type"] in looks]
-    # Nodes that are made at once are recorded in any order.
+    # Nodes that are created concurrently are recorded in arbitrary order.
     found.sort(key=lambda one: (one["outputs"]["region"], one["outputs"].get("node", "")))
     with ThreadPoolExecutor(max_workers=max(1, len(found))) as pool:
         seen = list(pool.map(look, found))
@@ -95,7 +95,7 @@ def look_at_nodes(
 def look_at_endpoints(
     resources: Iterable[Mapping[str, Any]], fronts: Fronts
 ) -> tuple[EndpointView, ...]:
-    """Look at the endpoint of all regions, on this machine or on each host that has it."""
+    """Check the load balancer on this machine or on each of its hosts."""
     found = [one["outputs"] for one in resources if one["type"] == EndpointKind.token]
     return tuple(
         EndpointView(str(outputs["endpoint"]), fronts.observe(front_plan(outputs))[0])
@@ -106,7 +106,7 @@ def look_at_endpoints(
 def look_at_monitoring(
     resources: Iterable[Mapping[str, Any]], watching: Watching
 ) -> MonitoringView | None:
-    """Look at what watches the regions; None where nothing does."""
+    """Check the monitoring services. Returns None if the stack has none."""
     for resource in resources:
         if resource["type"] == MonitoringKind.token:
             return watching.observe(monitoring_plan(resource["outputs"]))
@@ -114,7 +114,7 @@ def look_at_monitoring(
 
 
 def certificates_due(resources: Iterable[Mapping[str, Any]]) -> bool:
-    """Tell whether it is time to renew certificates that the stack has issued."""
+    """Return whether any certificate that the stack issued is due for renewal."""
     return any(
         is_due(one["certificate"])
         for resource in resources
@@ -124,7 +124,7 @@ def certificates_due(resources: Iterable[Mapping[str, Any]]) -> bool:
 
 
 def table_of(nodes: Iterable[NodeView]) -> Table:
-    """Draw the table."""
+    """Build the node status table."""
     table = Table(box=None, pad_edge=False)
     columns = ("region", "node", "status", "pid", "role", "version", "endpoint", "disk", "data")
     for column in columns:
@@ -195,7 +195,7 @@ def _look_at_release(outputs: Mapping[str, Any]) -> NodeView:
 
 
 def _roles(members: Iterable[tuple[Mapping[str, Any], NodeView]]) -> dict[str, str]:
-    """What each member does, as the first one that answers says; empty if none says it."""
+    """Return each node's Raft role as reported by the first node that responds, if any does."""
     running = [(outputs, node) for outputs, node in members if node.pid is not None]
     for outputs, node in sorted(running, key=lambda one: one[1].status is not NodeStatus.RUNNING):
         connection = Connection(
@@ -213,14 +213,14 @@ def _roles(members: Iterable[tuple[Mapping[str, Any], NodeView]]) -> dict[str, s
 
 
 def _role(member: MemberRecord) -> str:
-    # How far one is that nobody reaches isn't known.
+    # The lag of an unreachable node is unknown.
     if member.role != "follower" or not member.behind_entries:
         return member.role
     return f"{member.role}, {member.behind_entries} behind"
 
 
 def _in_clear(value: Any) -> Any:
-    """What may be a secret of an exported state, which wraps it and writes it as JSON."""
+    """Unwrap a value from an exported state, in which secrets are wrapped and JSON-encoded."""
     is_secret = isinstance(value, dict) and "plaintext" in value
     return json.loads(value["plaintext"]) if is_secret else value
 
@@ -229,7 +229,7 @@ def _disk_use_bytes(directory: Path) -> int:
     total = 0
     for path in directory.rglob("*"):
         try:
-            # Blocks, not lengths: preallocated segments and sparse files count as what they take.
+            # Count allocated blocks, to measure preallocated segments and sparse files correctly.
             total += path.lstat().st_blocks * 512
         except FileNotFoundError:
             continue
@@ -242,7 +242,7 @@ def _shortened(path: Path) -> str:
 
 
 def size_text(size_bytes: float) -> str:
-    """Write a size as people read it."""
+    """Format a size with a binary unit."""
     for unit in _UNITS:
         if size_bytes < 1024:
             return f"{size_bytes:.0f} {unit}" if unit == "B" else f"{size_bytes:.1f} {unit}"

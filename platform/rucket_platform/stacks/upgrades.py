@@ -1,4 +1,4 @@
-"""The finishing step of upgrades, region after region."""
+"""Finalizes an upgrade, region by region."""
 
 from __future__ import annotations
 
@@ -15,21 +15,21 @@ if TYPE_CHECKING:
     from rucket_platform.stacks.outputs import RegionOutputs
 
 NEWER_FORMAT = "a newer Rucket wrote it"
-"""What a server says of data that an earlier release can't read."""
+"""Part of the server's error message for data that a newer release has written."""
 
 
 def unfinished_regions(regions: Iterable[RegionOutputs]) -> list[str]:
-    """Names of regions whose upgrade isn't finished; those that don't answer aren't among them."""
+    """Return the names of the reachable regions whose upgrade is not finalized."""
     return [region.name for region in regions if not _is_finished(region)]
 
 
 def line_for_unfinished(names: list[str], stack: str, *, has_rollback: bool) -> str:
-    """What to do about an upgrade that isn't finished.
+    """Return advice on how to finalize or roll back a pending upgrade.
 
     Args:
-        names: The regions.
-        stack: Theirs.
-        has_rollback: Whether a rollback works on the stack.
+        names: The regions with a pending upgrade.
+        stack: The name of the stack.
+        has_rollback: Whether the stack supports the `rollback` command.
     """
     back = f"`{command('rollback', stack)}`" if has_rollback else "the release before"
     return (
@@ -39,11 +39,12 @@ def line_for_unfinished(names: list[str], stack: str, *, has_rollback: bool) -> 
 
 
 def finish_upgrades(regions: Iterable[RegionOutputs]) -> Iterator[str]:
-    """Finish the upgrade of one region after another; yield what became of each.
+    """Finalize the upgrade of each region in sequence, and yield a status line for each.
 
     Raises:
-        StackError: Some nodes run an earlier release yet, or a region doesn't answer, and none was
-            finished. Or a region refuses; later ones are left as they are.
+        StackError: Some nodes still run an earlier release or a region is unreachable, and
+            nothing was finalized. Also raised if a region refuses, which leaves later regions
+            unchanged.
     """
     regions = tuple(regions)
     _require_one_release(regions)
@@ -57,7 +58,7 @@ def finish_upgrades(regions: Iterable[RegionOutputs]) -> Iterator[str]:
 
 
 def _require_one_release(regions: Iterable[RegionOutputs]) -> None:
-    """There is no way back for a region that is finished, while others may need theirs."""
+    """Require the same release everywhere, because a finalized region cannot be rolled back."""
     known = {region.name: _newest_versions(region) for region in regions}
     newest = max((version for versions in known.values() for version in versions), default=0)
     behind = [name for name, versions in known.items() if min(versions) < newest]
@@ -69,7 +70,7 @@ def _require_one_release(regions: Iterable[RegionOutputs]) -> None:
 
 
 def _newest_versions(region: RegionOutputs) -> list[int]:
-    """What the nodes say that answer; for one that doesn't, its region refuses."""
+    """Return the version of each responding node. The region itself refuses if a node is down."""
     found: list[int] = []
     with _naming(region):
         for admin in admins_of_nodes(region):

@@ -50,15 +50,16 @@ _PASSPHRASE_BYTES = 32
 
 @dataclass(frozen=True, slots=True)
 class Workspace:
-    """One stack of one project.
+    """The files and backend of a stack.
 
     Attributes:
         infra: The Pulumi project.
-        state: Where everything that must survive lies.
-        stack: The stack's name, which names its stack file.
-        shared_backend_url: Where the engine keeps its state, as `pulumi login` takes it; None for
-            a directory in `state`.
-        shared_passphrase_file: What encrypts the secrets in it; None for a file in `state`.
+        state: The directory for all persistent local files.
+        stack: The stack's name, which determines the name of its stack file.
+        shared_backend_url: The backend URL, as passed to `pulumi login`. None selects a
+            directory in `state`.
+        shared_passphrase_file: The passphrase for the backend's secrets. None selects a file in
+            `state`.
         project: The name of the Pulumi project.
         organization: The prefix of the stack's name in Pulumi Cloud, with its slash.
         file: The stack file, if it is not `Pulumi.<stack>.yaml` in `infra`.
@@ -84,12 +85,12 @@ class Workspace:
 
     @property
     def stack_file(self) -> Path:
-        """The stack's topology."""
+        """The stack file that declares the topology."""
         return self.file or self.infra / f"Pulumi.{self.stack}.yaml"
 
     @property
     def backend_url(self) -> str:
-        """Where the engine keeps its state."""
+        """The URL of the backend that stores the Pulumi state."""
         return self.shared_backend_url or f"file://{self.backend}"
 
     @property
@@ -99,34 +100,34 @@ class Workspace:
 
     @property
     def backend(self) -> Path:
-        """The directory of the engine's file backend; where it has another one, none is there."""
+        """The directory of the file backend. Unused if the stack has another kind of backend."""
         if self.shared_backend_url is not None and self.has_files:
             return Path(self.shared_backend_url.removeprefix("file://")).expanduser()
         return self.state / "pulumi" / "state"
 
     @property
     def passphrase_file(self) -> Path:
-        """Encrypts the secrets in the state."""
+        """The file with the passphrase that encrypts the secrets in the state."""
         return self.shared_passphrase_file or self.state / "pulumi" / "passphrase"
 
     @property
     def checkpoint(self) -> Path:
-        """The engine's record of the stack; there is none before the first `up`."""
+        """The stack's state file, which does not exist before the first `up`."""
         return self.backend / ".pulumi" / "stacks" / self.project / f"{self.stack}.json"
 
     @property
     def locks(self) -> Path:
-        """Holds a file while the engine works on the stack."""
+        """The directory that holds a lock file while the engine works on the stack."""
         return self.backend / ".pulumi" / "locks" / "organization" / self.project / self.stack
 
     @property
     def authority_file(self) -> Path:
-        """What vouches for the certificates of nodes, for clients that have to be told."""
+        """The file with the nodes' CA certificate, for use by clients."""
         return self.state / self.stack / "authority.pem"
 
     @property
     def engine_log(self) -> Path:
-        """All that the engine said the last time."""
+        """The file with the engine's complete output from its last run."""
         return self.state / self.stack / "engine.log"
 
 
@@ -165,7 +166,7 @@ def open_workspace(stack: str | None) -> Workspace:
 
 
 def missing_stack_file(workspace: Workspace) -> StackError:
-    """Return the error for a stack that has no stack file, with the stacks that have one."""
+    """Return the error for a missing stack file, listing the available stacks."""
     known = ", ".join(stack_files(workspace.stack_file.parent)) or "(none)"
     return StackError(f"there is no {workspace.stack_file}; stacks are {known}")
 
@@ -191,10 +192,10 @@ def _is_of_checkout(workspace: Workspace) -> bool:
 
 
 def prepare(workspace: Workspace) -> None:
-    """Make the directories and the passphrase; a lost passphrase is never replaced silently.
+    """Create the directories and the passphrase. A lost passphrase is never replaced.
 
     Raises:
-        StackError: There is a stack, but the passphrase that opens it is gone.
+        StackError: The stack exists, but its passphrase file is missing.
     """
     directories = [workspace.state, workspace.state / "pulumi"]
     for directory in (*directories, *([workspace.backend] if workspace.has_files else [])):

@@ -1,4 +1,4 @@
-"""Local processes, or containers where a plan names an image; one may become the other."""
+"""Runs nodes as local processes, or as containers if their plan names an image."""
 
 from __future__ import annotations
 
@@ -23,9 +23,10 @@ if TYPE_CHECKING:
 
 
 class ByImage:
-    """The substrate of a single machine. It needs an engine only where a container is, or shall be.
+    """The local substrate, which can switch a node between a process and a container.
 
-    What a node's directory records tells where it runs.
+    The files in a node's directory record how it currently runs. A container engine is needed only
+    for nodes that run, or will run, in a container.
     """
 
     def __init__(self) -> None:
@@ -33,7 +34,7 @@ class ByImage:
         self._containers = Containers()
 
     def ensure(self, plan: NodePlan) -> Observation:
-        """Make the node run exactly as planned; see `Substrate`."""
+        """Start or restart the node as planned. See `Substrate`."""
         neighbours = NeighbourDirectories(plan.directory)
         disks = _LocalDisks(self, plan, self._run)
         change_disks(plan, disks, neighbours)
@@ -52,15 +53,15 @@ class ByImage:
             return planned.ensure(plan)
 
     def observe(self, plan: NodePlan) -> Observation:
-        """Look at the node without touching it; see `Substrate`."""
+        """Read the node's state without changing it. See `Substrate`."""
         return self._present(plan.directory).observe(plan)
 
     def status(self, directory: Path, endpoint: str) -> tuple[NodeStatus, int | None]:
-        """Tell whether the node runs; see `Substrate`."""
+        """Return the node's status and process ID. See `Substrate`."""
         return self._present(directory).status(directory, endpoint)
 
     def remove(self, directory: Path, data_dir: Path, *, delete_data: bool) -> None:
-        """Stop the node and forget it; see `Substrate`."""
+        """Stop and remove the node. See `Substrate`."""
         self._present(directory).remove(directory, data_dir, delete_data=delete_data)
 
     def _present(self, directory: Path) -> Substrate:

@@ -1,13 +1,11 @@
-"""The certificate of a node, as the node and those who look after it find it.
+"""Reads and writes a node's TLS files.
 
-```
-<directory>/tls/            0700
-├── certificate.pem         0600
-├── key.pem                 0600
-└── authority.pem           0600, what vouches for it; missing if public authorities do
-```
+    <directory>/tls/            0700
+    ├── certificate.pem         0600
+    ├── key.pem                 0600
+    └── authority.pem           0600, the CA certificate (absent for a public CA)
 
-The server reads the first two again when they change, and needs no restart.
+The server reloads the certificate and the key when they change, without a restart.
 """
 
 from __future__ import annotations
@@ -25,10 +23,10 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Certificate:
-    """What a node shows to clients; all in PEM.
+    """A node's TLS certificate and key in PEM format.
 
     Attributes:
-        authority: What vouches for it; None for the public authorities.
+        authority: The CA certificate, or None for the public CAs.
     """
 
     certificate: str
@@ -37,14 +35,14 @@ class Certificate:
 
 
 def certificate_of(inputs: Mapping[str, Any]) -> Certificate | None:
-    """What a node's properties say; None for plain HTTP."""
+    """Read the certificate from a node's properties. Returns None for plain HTTP."""
     if inputs.get("certificate") is None:
         return None
     return Certificate(inputs["certificate"], inputs["certificate_key"], inputs.get("authority"))
 
 
 def certificate_properties(certificate: Certificate) -> dict[str, str | None]:
-    """The same the other way round."""
+    """Convert a certificate to node properties."""
     return {
         "certificate": certificate.certificate,
         "certificate_key": certificate.key,
@@ -53,13 +51,13 @@ def certificate_properties(certificate: Certificate) -> dict[str, str | None]:
 
 
 def tls_settings(directory: Path) -> dict[str, str]:
-    """What the `[server]` section of the node in `directory` says of them."""
+    """Return the `[server]` settings that point to the TLS files in `directory`."""
     files = _files(directory)
     return {"tls_cert": str(files["certificate"]), "tls_key": str(files["key"])}
 
 
 def write_certificate(directory: Path, certificate: Certificate) -> None:
-    """Write what isn't there yet."""
+    """Write the TLS files that are missing or have changed."""
     (directory / "tls").mkdir(mode=0o700, exist_ok=True)
     before = read_certificate(directory)
     for name, path in _files(directory).items():
@@ -71,7 +69,7 @@ def write_certificate(directory: Path, certificate: Certificate) -> None:
 
 
 def read_certificate(directory: Path) -> Certificate | None:
-    """Read them; None unless certificate and key are there."""
+    """Read the TLS files. Returns None if the certificate or the key is missing."""
     texts = {
         name: path.read_text(encoding="utf-8", errors="replace") if path.is_file() else None
         for name, path in _files(directory).items()
@@ -85,7 +83,7 @@ def read_certificate(directory: Path) -> Certificate | None:
 
 
 def remove_certificate(directory: Path) -> None:
-    """Leave nothing of it behind."""
+    """Delete all TLS files."""
     shutil.rmtree(directory / "tls", ignore_errors=True)
 
 

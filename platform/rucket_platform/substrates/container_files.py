@@ -1,8 +1,9 @@
-"""The files of a node that runs in a container, beside those of `NodeFiles`.
+"""The files that a containerized node has in addition to its `NodeFiles`.
 
-`container.json` (0600) says which container runs. It is written before there is one, without
-an id, so that whatever was cut off is found again. `rucket.toml` and the record hold what must
-not be seen by everybody who may ask the engine; the container itself carries no secret.
+`container.json` (mode 0600) records the node's container. It is first written without an ID, before
+the container is created, so that an interrupted start can be recovered. Secrets are kept in private
+files rather than in the container's configuration, which anyone with access to the engine can
+inspect.
 """
 
 from __future__ import annotations
@@ -21,14 +22,15 @@ _FORMAT_VERSION = 1
 
 @dataclass(frozen=True, slots=True)
 class ContainerRecord:
-    """What was started.
+    """The record of a node's container.
 
     Attributes:
-        container_id: None until it is there.
-        image: As in the plan.
-        image_id: What that name meant then; None until the container is there.
-        bind: The address that its ports are published on.
-        config_digest: SHA-256 of the `rucket.toml` that the server read, hex.
+        container_id: None until the container has been created.
+        image: The image name from the plan.
+        image_id: The ID that the image name resolved to. None until the container has been
+            created.
+        bind: The address on which the ports are published.
+        config_digest: The hexadecimal SHA-256 of the `rucket.toml` that the server read.
     """
 
     container_id: str | None
@@ -40,26 +42,26 @@ class ContainerRecord:
 
 @dataclass(frozen=True, slots=True)
 class ContainerFiles:
-    """The record below one node's directory, and the name of its container."""
+    """The container record and container name of a node."""
 
     directory: Path
 
     @property
     def record(self) -> Path:
-        """Where `ContainerRecord` lies."""
+        """The path of the `ContainerRecord`."""
         return self.directory / "container.json"
 
     @property
     def container_name(self) -> str:
-        """Unique on this machine: the directory identifies the node."""
+        """A name that is unique on this machine, because it is derived from the directory."""
         place = hashlib.sha256(os.fsencode(self.directory)).hexdigest()[:12]
         return f"rucket-{self.directory.parent.name}-{self.directory.name}-{place}"
 
     def read_record(self) -> ContainerRecord | None:
-        """Read what was started; None if nothing is recorded or the record is cut off.
+        """Read the record. Returns None if it is missing or truncated.
 
         Raises:
-            SubstrateError: A newer version wrote it.
+            SubstrateError: A newer version wrote the record.
         """
         try:
             body = json.loads(self.record.read_text(encoding="utf-8"))
@@ -79,7 +81,7 @@ class ContainerFiles:
         )
 
     def write_record(self, record: ContainerRecord) -> None:
-        """Record what was started, or is about to be."""
+        """Record a container that has been or is about to be created."""
         body = {
             "format_version": _FORMAT_VERSION,
             "container_id": record.container_id,
@@ -92,7 +94,7 @@ class ContainerFiles:
 
 
 def hand_over(path: Path, owner: int) -> None:
-    """Give `path` and everything below it to a user; only root can."""
+    """Change the owner of `path` recursively. Requires root."""
     os.chown(path, owner, owner)
     for folder, folders, files in os.walk(path):
         for name in (*folders, *files):

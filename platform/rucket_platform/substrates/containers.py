@@ -1,13 +1,13 @@
-"""Nodes as containers of an engine on this machine.
+"""Runs nodes as containers on this machine.
 
-A node's directory is what it is for a process; its `rucket.toml` and its data directory are
-mounted into the container. The server listens on every address of the container, and the engine
-publishes its ports on the address of the plan. A container isn't changed but replaced, and
-started by nobody but us.
+A node has the same directory layout as a local process, and its `rucket.toml` and data directory
+are mounted into the container. The server binds all of the container's addresses, and the engine
+publishes its ports on the planned address. Containers are replaced rather than modified, and the
+engine never restarts them.
 
-Nodes that talk to others, of their region or of other ones, reach each other as processes do: they
-have the machine's own network, and listen where the plan says. So do nodes that know proxies by
-their addresses: at a published port, proxies and all others would have that of the engine.
+Nodes that belong to a cluster or replicate use the host network and bind the planned address, so
+that they reach each other as processes do. Nodes with `proxy_networks` also use the host network,
+because all connections to a published port appear to come from the engine's address.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from docker import DockerClient
     from docker.models.containers import Container
 
-# The image's own user: the server never runs as root, even where we do.
+# The image's user. The server never runs as root, even if the deployment does.
 _UNPRIVILEGED = 10001
 _EVERYWHERE = "0.0.0.0"
 _CONFIG_IN_CONTAINER = "/etc/rucket/rucket.toml"
@@ -60,15 +60,15 @@ _STOP_GRACE_S = 10
 _PROBE_TIMEOUT_S = 2.0
 _OBSERVE_PATIENCE_S = 10.0
 _LOG_TAIL_LINES = 20
-# Two files of this size bound what a node's log takes.
+# Limit each node's log to two files of 16 MiB.
 _LOG_OPTIONS = {"max-size": "16m", "max-file": "2"}
 
 
 class Containers:
-    """The substrate of a single machine with a container engine."""
+    """The substrate that runs nodes in a local container engine."""
 
     def ensure(self, plan: NodePlan) -> Observation:
-        """Make the node run exactly as planned; see `Substrate`."""
+        """Start or restart the node as planned. See `Substrate`."""
         files = NodeFiles(plan.directory)
         files.prepare()
         with files.locked(), _engine() as engine:
@@ -79,17 +79,17 @@ class Containers:
             )
 
     def observe(self, plan: NodePlan) -> Observation:
-        """Look at the node without touching it; see `Substrate`."""
+        """Read the node's state without changing it. See `Substrate`."""
         with _engine() as engine:
             return _observe(engine, plan)
 
     def status(self, directory: Path, endpoint: str) -> tuple[NodeStatus, int | None]:
-        """Tell whether the node runs; see `Substrate`."""
+        """Return the node's status and process ID. See `Substrate`."""
         with _engine() as engine:
             return _status(_find(engine, directory), directory, endpoint)
 
     def remove(self, directory: Path, data_dir: Path, *, delete_data: bool) -> None:
-        """Stop the node and forget it; see `Substrate`."""
+        """Stop and remove the node. See `Substrate`."""
         files = NodeFiles(directory)
         if not directory.exists():
             return
@@ -114,7 +114,7 @@ class Containers:
         data_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
         if os.getuid() == 0:
             hand_over(files.config, user)
-            # Every file of it, where a process of ours may have been the last to write there.
+            # Fix the ownership of all files if the node may have last run as a root process.
             if is_new or ContainerFiles(plan.directory).read_record() is None:
                 hand_over(data_dir, user)
         record = ContainerRecord(None, plan.image, None, settings.bind, digest(text))
@@ -178,10 +178,11 @@ def _status(
 
 
 def _is_of_plan(engine: DockerClient, container: Container | None, plan: NodePlan) -> bool:
-    """Tell whether the container is the recorded one, of the planned image and settings.
+    """Return whether the container matches its record and the planned image and settings.
 
-    A name that means another image by now is a new plan: `rucketctl image` and `up` upgrade. One
-    that the engine has forgotten says nothing against the container that runs.
+    If the image tag now points to a different image, the container is out of date. This is how
+    `rucketctl image` followed by `up` upgrades a node. A tag that the engine no longer has does not
+    make the container out of date.
     """
     record = ContainerFiles(plan.directory).read_record()
     if record is None or container is None:
@@ -253,7 +254,7 @@ def _wait_ready(plan: NodePlan, container: Container) -> None:
         exit_code = int(container.attrs["State"]["ExitCode"])
         reason = f"it ended with exit code {exit_code}"
     tail = container.logs(tail=_LOG_TAIL_LINES).decode("utf-8", "replace").splitlines()
-    # Ended, or not ready and of no use: like a process, it isn't left behind.
+    # Remove the container after a failed start, just as a failed process would be stopped.
     container.remove(force=True, v=True)
     raise NodeStartFailed(_name(plan), reason, exit_code=exit_code, log_tail=tuple(tail))
 
@@ -268,7 +269,7 @@ def _remove_container(engine: DockerClient, directory: Path) -> None:
         container.stop(timeout=int(NodeFiles(directory).drain_timeout_s() + _STOP_GRACE_S))
         container.remove(force=True, v=True)
     except NotFound:
-        # Somebody removed it meanwhile.
+        # The container has already been removed.
         return
 
 
@@ -300,12 +301,12 @@ def _inside(settings: ServerSettings) -> ServerSettings:
 
 
 def _published_on(settings: ServerSettings) -> str:
-    # The engine publishes on addresses only.
+    # The engine can publish ports only on IP addresses.
     return "127.0.0.1" if settings.bind == "localhost" else settings.bind
 
 
 def _user() -> int:
-    """Whose files they are: ours, unless we are root."""
+    """Return the UID to run as: the current user, or the image's user instead of root."""
     return os.getuid() or _UNPRIVILEGED
 
 

@@ -1,7 +1,7 @@
-"""Processes that outlive whoever starts them, and are found again.
+"""Starts processes that outlive their parent, and finds them again later.
 
-Each is started in a session of its own with no stream of its starter's: it outlives the command,
-and the engine, which waits for a provider's streams to close, doesn't wait for it.
+Each process runs in a separate session and inherits no streams. This matters because the Pulumi
+engine waits for a provider's streams to close.
 """
 
 from __future__ import annotations
@@ -34,12 +34,12 @@ _LOG_TAIL_LINES = 20
 
 @dataclass(frozen=True, slots=True)
 class DetachedProcess:
-    """One process, or the place of one that doesn't run.
+    """A handle for a detached process, which may or may not be running.
 
     Attributes:
-        title: What errors call it.
-        files: Where its log and its record lie.
-        arguments: What its command line ends in; no other process of this machine has the same.
+        title: The name of the process in error messages.
+        files: The location of its log and record.
+        arguments: The end of its command line, which must be unique on this machine.
     """
 
     title: str
@@ -47,7 +47,7 @@ class DetachedProcess:
     arguments: tuple[str, ...]
 
     def running(self) -> psutil.Process | None:
-        """Find the process, also where a start was cut off before it was recorded."""
+        """Find the running process, even if an interrupted start did not record it."""
         record = self.files.read_record()
         process = None if record is None else living_process(record.process)
         if process is not None:
@@ -64,18 +64,18 @@ class DetachedProcess:
         timeout_s: float,
         stop_timeout_s: float,
     ) -> None:
-        """Start it and wait until it is ready; one that isn't in time is ended.
+        """Start the process and wait until it is ready. Stop it if the wait times out.
 
         Args:
-            command: Executable with leading arguments; `arguments` follow.
-            config_digest: Of what it goes by, for the record.
-            is_ready: Asked again and again.
-            timeout_s: How long it may take.
-            stop_timeout_s: As for `stop`.
+            command: The executable and leading arguments, which `arguments` follow.
+            config_digest: The digest of the process's configuration, which is recorded.
+            is_ready: The readiness check to poll.
+            timeout_s: The maximum time to wait for readiness.
+            stop_timeout_s: The timeout for `stop`.
 
         Raises:
-            SubstrateError: It can't be run.
-            NodeStartFailed: It ended, or was not ready in time.
+            SubstrateError: The command could not be run.
+            NodeStartFailed: The process exited or was not ready in time.
         """
         self.files.rotate_log()
         # Without its record, an interrupted start would leave a process that `stop` cannot find.
@@ -94,7 +94,7 @@ class DetachedProcess:
             except OSError as error:
                 raise SubstrateError(f"{self.title}: can't run {command[0]}: {error}") from error
             self.files.log.chmod(0o600)
-            # While we live, whoever we started is reaped when it ends; afterwards init does that.
+            # Reap the child if it exits while this process is running. Afterwards, init reaps it.
             threading.Thread(target=process.wait, name=f"reap-{process.pid}", daemon=True).start()
             identity = identify(process.pid)
             if identity is not None:
@@ -120,7 +120,7 @@ class DetachedProcess:
         )
 
     def stop(self, *, timeout_s: float) -> None:
-        """End it and all that it started; what is left after `timeout_s` is killed."""
+        """Send SIGTERM, and kill the process and its children if they outlast `timeout_s`."""
         process = self.running()
         if process is None:
             return
@@ -136,7 +136,7 @@ class DetachedProcess:
 
 
 def _environment() -> dict[str, str]:
-    # Its settings alone decide; the engine's passphrase is none of its business.
+    # Keep the environment from overriding the settings or leaking Pulumi and AWS secrets.
     return {
         key: value
         for key, value in os.environ.items()

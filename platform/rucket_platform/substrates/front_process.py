@@ -1,7 +1,7 @@
-"""The front of a deployment: a process of this machine that leads clients to a region that is well.
+"""Runs a deployment's load balancer as a local process.
 
-It keeps nothing. Its command line says all that it goes by, and no secret; its directory has its
-log and the record of what runs.
+The load balancer is stateless. Its whole configuration is on its command line and contains no
+secrets. Its directory holds only its log and its process record.
 """
 
 from __future__ import annotations
@@ -35,15 +35,15 @@ _OBSERVE_PATIENCE_S = 5.0
 
 @dataclass(frozen=True, slots=True)
 class FrontPlan:
-    """The front as it shall be.
+    """The desired state of a load balancer.
 
     Attributes:
-        directory: Its own on this machine; on a host it means nothing.
-        regions: `NAME=URL`, the preferred one first; with several nodes `NAME=URL,URL,URL`.
-        start_timeout_s: How long it may take until it listens.
-        host: Where it runs; None for this machine.
-        release: That of the nodes on its host, which has it too.
-        proxy_protocol: The names of the regions that are told each client's address.
+        directory: The load balancer's local directory. Ignored on a host.
+        regions: A `NAME=URL[,URL...]` entry for each region, in order of preference.
+        start_timeout_s: The maximum time until the load balancer listens.
+        host: The host to run on, or None for this machine.
+        release: The release of the host's node, which includes the load balancer.
+        proxy_protocol: The names of the regions that receive PROXY protocol headers.
     """
 
     directory: Path
@@ -58,28 +58,28 @@ class FrontPlan:
 
     @property
     def arguments(self) -> tuple[str, ...]:
-        """What its command line ends in."""
+        """The load balancer's command-line arguments."""
         regions = (part for region in self.regions for part in ("--region", region))
         told = (part for name in self.proxy_protocol for part in ("--proxy-protocol", name))
         return ("--bind", join_address(self.bind, self.port), *regions, *told)
 
 
 class FrontProcesses:
-    """Runs fronts. Every method may be repeated, also after it was cut off at any point.
+    """Runs load balancers. All methods are idempotent and can be retried after an interruption.
 
     Args:
-        command: What runs one, without its arguments.
+        command: The load balancer's command, without its arguments.
     """
 
     def __init__(self, command: Sequence[str] = FRONT_COMMAND) -> None:
         self._command = tuple(command)
 
     def ensure(self, plan: FrontPlan) -> tuple[NodeStatus, int | None]:
-        """Make the front run exactly as planned; leave it alone if it does.
+        """Start or restart the load balancer unless it is already running as planned.
 
         Raises:
-            PortInUse: Somebody else holds its port.
-            NodeStartFailed: It ended, or didn't listen in time.
+            PortInUse: Another process uses the port.
+            NodeStartFailed: The load balancer exited or did not listen in time.
         """
         files = _files(plan.directory)
         files.prepare()
@@ -100,7 +100,7 @@ class FrontProcesses:
             return self.observe(plan)
 
     def observe(self, plan: FrontPlan) -> tuple[NodeStatus, int | None]:
-        """Tell whether it runs as planned, and its pid; one that goes by something else is dead."""
+        """Return the status and process ID. A process with outdated arguments counts as dead."""
         process, record = _process(plan).running(), _files(plan.directory).read_record()
         if (
             process is None
@@ -117,7 +117,7 @@ class FrontProcesses:
         return NodeStatus.RUNNING, process.pid
 
     def remove(self, plan: FrontPlan) -> None:
-        """Stop it, and forget it with its log."""
+        """Stop the load balancer and delete its directory."""
         files = _files(plan.directory)
         if not plan.directory.exists():
             return

@@ -1,4 +1,4 @@
-"""Regions as releases of the Helm chart, in whatever Kubernetes the kubeconfig leads to."""
+"""Deploys regions as releases of the Helm chart, in a cluster selected by the kubeconfig."""
 
 from __future__ import annotations
 
@@ -33,14 +33,14 @@ _ADDRESS_REFUSED: Final = "failed to allocate IP"
 
 @dataclass(frozen=True, slots=True)
 class ReleasePlan:
-    """A release as it shall be.
+    """The desired state of a Helm release.
 
     Attributes:
-        name: Of the release, which is that of the region.
-        namespace: Made if it isn't there.
-        context: Of the kubeconfig; None for the current one.
-        values: Of the chart, with secrets.
-        timeout_s: How long pods may take until they are ready, and objects to move.
+        name: The release name, which is also the region's name.
+        namespace: The namespace, which is created if necessary.
+        context: The kubeconfig context, or None for the current context.
+        values: The chart values, including secrets.
+        timeout_s: The maximum time for pods to become ready and for data to move.
     """
 
     name: str
@@ -51,18 +51,18 @@ class ReleasePlan:
 
     @property
     def pods(self) -> Pods:
-        """Its pods."""
+        """The pods of the release."""
         return Pods(self.name, self.namespace, self.context)
 
 
 class HelmReleases:
-    """Runs `helm`. Secrets go through its standard input: no process list shows them."""
+    """Runs `helm`. Values are passed on stdin, so that secrets never appear in a process list."""
 
     def ensure(self, plan: ReleasePlan) -> None:
         """Install or upgrade the release, and wait until its pods are ready.
 
         Raises:
-            SubstrateError: Helm refuses it, or it isn't ready in time.
+            SubstrateError: Helm failed, or the pods were not ready in time.
         """
         timeout = ("--wait", "--timeout", f"{plan.timeout_s:.0f}s")
         command = ("upgrade", "--install", plan.name, str(CHART), "--create-namespace", *timeout)
@@ -71,16 +71,16 @@ class HelmReleases:
         )
         done = upgrade()
         if _CHANGED_BY_HAND in done.stderr:
-            done = upgrade("--force-conflicts")  # which Helm 3 neither needs nor knows
+            done = upgrade("--force-conflicts")  # Helm 3 does not need this flag.
         if done.returncode != 0:
             reason = _reason(done)
             raise SubstrateError(f"{plan.pods.title}: {reason}; {_advice(plan, reason)}")
 
     def status(self, plan: ReleasePlan) -> NodeStatus:
-        """Tell whether the release is there, and its last upgrade went well.
+        """Return whether the release exists and its last upgrade succeeded.
 
         Raises:
-            SubstrateError: Kubernetes doesn't answer.
+            SubstrateError: Kubernetes does not respond.
         """
         info = _info(plan)
         if info is None:
@@ -89,10 +89,10 @@ class HelmReleases:
         return NodeStatus.RUNNING if is_well else NodeStatus.NOT_READY
 
     def is_also_in(self, plan: ReleasePlan, context: str | None) -> bool:
-        """Tell whether another context leads to this very release, by when it was installed.
+        """Return whether `context` points to the same release, by comparing install times.
 
         Raises:
-            SubstrateError: One of the two leads to no Kubernetes that answers.
+            SubstrateError: Either context points to an unreachable cluster.
         """
         there, here = _info(replace(plan, context=context)), _info(plan)
         if there is None or here is None:
@@ -100,14 +100,13 @@ class HelmReleases:
         return bool(there["first_deployed"] == here["first_deployed"])
 
     def refuse_clients(self, plan: ReleasePlan) -> None:
-        """Return once no client is connected to its pods any more, which go on otherwise. They
-        serve again after `ensure`.
+        """Disconnect all clients from the pods, which keep running. `ensure` reverses this.
 
         Args:
-            plan: The release; its values stay those that it has.
+            plan: The release. Its existing values are kept.
 
         Raises:
-            SubstrateError: Helm refuses it, or the pods aren't ready in time.
+            SubstrateError: Helm failed, or the pods were not ready in time.
         """
         timeout = ("--wait", "--timeout", f"{plan.timeout_s:.0f}s")
         command = ("upgrade", plan.name, str(CHART), "--reset-then-reuse-values", *timeout)
@@ -122,10 +121,10 @@ class HelmReleases:
             raise SubstrateError(f"{plan.pods.title}: {_reason(done)}")
 
     def remove(self, plan: ReleasePlan) -> None:
-        """Uninstall it; the chart's values say whether volumes stay.
+        """Uninstall the release. The chart's values determine whether the volumes are kept.
 
         Raises:
-            SubstrateError: Helm fails.
+            SubstrateError: Helm failed.
         """
         options = ("--ignore-not-found", "--wait", "--timeout", f"{plan.timeout_s:.0f}s")
         done = _helm(plan, "uninstall", plan.name, *options, timeout_s=plan.timeout_s * 2)
@@ -153,7 +152,7 @@ def _helm(
 
 
 def _info(plan: ReleasePlan) -> dict[str, Any] | None:
-    """What Helm has noted of the release; None if it isn't there."""
+    """Return Helm's status information for the release, or None if it is not installed."""
     done = _helm(plan, "status", plan.name, "-o", "json", timeout_s=_LOOK_S)
     if done.returncode == 0:
         return dict(json.loads(done.stdout)["info"])
@@ -163,7 +162,7 @@ def _info(plan: ReleasePlan) -> dict[str, Any] | None:
 
 
 def _advice(plan: ReleasePlan, reason: str) -> str:
-    """What to do about a release that Helm couldn't install or upgrade."""
+    """Return advice for a failed install or upgrade."""
     if _UNREACHABLE in reason:
         return "`kubectl config get-contexts` shows what `kubernetes.context` may be"
     if _ADDRESS_REFUSED in reason:

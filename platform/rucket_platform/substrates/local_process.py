@@ -1,4 +1,4 @@
-"""Nodes as processes of this machine."""
+"""Runs nodes as local processes."""
 
 from __future__ import annotations
 
@@ -33,18 +33,18 @@ from rucket_platform.wait import wait_until
 if TYPE_CHECKING:
     from pathlib import Path
 
-# The server drains within its own time-out (15 s unless set); only then is it killed.
+# The server is killed only if it outlasts its shutdown timeout (15 s by default) by this long.
 _STOP_GRACE_S = 10.0
 _PROBE_TIMEOUT_S = 2.0
-# A node under load may answer late; only one that stays silent this long counts as not ready.
+# A busy node may respond slowly, so it counts as not ready only after this long.
 _OBSERVE_PATIENCE_S = 10.0
 
 
 class LocalProcesses:
-    """The substrate of a single machine."""
+    """The substrate that runs nodes as processes on this machine."""
 
     def ensure(self, plan: NodePlan) -> Observation:
-        """Make the node run exactly as planned; see `Substrate`."""
+        """Start or restart the node as planned. See `Substrate`."""
         files = NodeFiles(plan.directory)
         files.prepare()
         with files.locked():
@@ -58,7 +58,7 @@ class LocalProcesses:
             return seen
 
     def observe(self, plan: NodePlan) -> Observation:
-        """Look at the node without touching it; see `Substrate`."""
+        """Read the node's state without changing it. See `Substrate`."""
         files = NodeFiles(plan.directory)
         status, pid = self.status(plan.directory, plan.settings.endpoint)
         config = _config_on_disk(plan, files.read_config())
@@ -77,7 +77,7 @@ class LocalProcesses:
         return Observation(status, config, pid)
 
     def status(self, directory: Path, endpoint: str) -> tuple[NodeStatus, int | None]:
-        """Tell whether the node runs; see `Substrate`."""
+        """Return the node's status and process ID. See `Substrate`."""
         files = NodeFiles(directory)
         process = _process(files).running()
         if process is None:
@@ -94,7 +94,7 @@ class LocalProcesses:
         return NodeStatus.RUNNING, process.pid
 
     def remove(self, directory: Path, data_dir: Path, *, delete_data: bool) -> None:
-        """Stop the node and forget it; see `Substrate`."""
+        """Stop and remove the node. See `Substrate`."""
         files = NodeFiles(directory)
         if not directory.exists():
             return

@@ -1,7 +1,7 @@
-"""What Prometheus and Grafana of a deployment go by, wherever they run.
+"""Generates the configuration of a deployment's Prometheus and Grafana, for any substrate.
 
-Both listen on loopback, and so need no password: Grafana lets everybody look and nobody change
-anything.
+Both services listen only on loopback, so they need no password. Grafana allows anonymous read-only
+access.
 """
 
 from __future__ import annotations
@@ -31,11 +31,11 @@ _MANUAL = "manual"
 
 @dataclass(frozen=True, slots=True)
 class Scraped:
-    """A node whose metrics are read.
+    """A node that Prometheus scrapes.
 
     Attributes:
-        region: Its S3 region.
-        url: Of its `/metrics`.
+        region: The node's S3 region name.
+        url: The URL of the node's `/metrics`.
     """
 
     region: str
@@ -45,16 +45,16 @@ class Scraped:
 
 @dataclass(frozen=True, slots=True)
 class MonitoringPlan:
-    """Prometheus and Grafana as they shall be.
+    """The desired state of Prometheus and Grafana.
 
     Attributes:
-        directory: Their own directory on this machine; on a host it means nothing.
-        grafana_port: Of Grafana, where it is installed.
-        retention: How long metrics are kept, as Prometheus writes it: `15d`.
-        start_timeout_s: How long each may take until it is ready.
-        stack: Whose they are.
-        host: Where they run; None for this machine.
-        deletes_data: Whether what Prometheus has recorded goes with it.
+        directory: The services' local directory. Ignored on a host.
+        grafana_port: The port for Grafana, if it is installed.
+        retention: How long metrics are kept, as a Prometheus duration such as `15d`.
+        start_timeout_s: The maximum time for each service to become ready.
+        stack: The stack that owns the services.
+        host: The host to run on, or None for this machine.
+        deletes_data: Whether removing Prometheus also deletes its recorded metrics.
         alertmanagers: The URLs that Prometheus sends every alert to.
     """
 
@@ -72,12 +72,12 @@ class MonitoringPlan:
 
 @dataclass(frozen=True, slots=True)
 class WatchingProgram:
-    """Prometheus or Grafana, wherever it runs.
+    """The configuration of either Prometheus or Grafana.
 
     Attributes:
-        health: The URL that says whether it is ready.
-        arguments: What its command line ends in.
-        texts: Its own files, by their paths among its settings.
+        health: The URL of the readiness check.
+        arguments: The command-line arguments.
+        texts: The contents of the configuration files, by relative path.
     """
 
     name: str
@@ -89,11 +89,11 @@ class WatchingProgram:
 
 @dataclass(frozen=True, slots=True)
 class MonitoringView:
-    """Prometheus and Grafana as they are.
+    """The observed state of Prometheus and Grafana.
 
     Attributes:
-        grafana: Its URL; None where it isn't installed.
-        tunnel: The command that leads to both, where they run on a host.
+        grafana: Grafana's URL, or None if it is not installed.
+        tunnel: The SSH command that forwards both ports, if the services run on a host.
     """
 
     status: NodeStatus
@@ -105,12 +105,12 @@ class MonitoringView:
 def view_of(
     plan: MonitoringPlan, states: Mapping[str, NodeStatus], tunnel: str | None = None
 ) -> MonitoringView:
-    """How both are; the worse of them says that.
+    """Combine the services' states into a view that reports the worse status.
 
     Args:
-        plan: What they go by.
-        states: Of those that are installed, by their names.
-        tunnel: As `MonitoringView` has it.
+        plan: The plan of the services.
+        states: The status of each installed service, by name.
+        tunnel: See `MonitoringView`.
     """
     worst = next(
         (state for state in states.values() if state is not NodeStatus.RUNNING), NodeStatus.RUNNING
@@ -120,7 +120,7 @@ def view_of(
 
 
 def prometheus(plan: MonitoringPlan, settings: Path, data: Path) -> WatchingProgram:
-    """Prometheus, whose files lie in `settings`, and what it records in `data`."""
+    """Configure Prometheus, with its configuration in `settings` and its metrics in `data`."""
     return WatchingProgram(
         "prometheus",
         plan.port,
@@ -141,14 +141,14 @@ def prometheus(plan: MonitoringPlan, settings: Path, data: Path) -> WatchingProg
 def grafana(
     plan: MonitoringPlan, settings: Path, data: Path, dashboards: Path, home: Path | None
 ) -> WatchingProgram:
-    """Grafana, which shows what Prometheus has.
+    """Configure Grafana with Prometheus as its data source.
 
     Args:
-        plan: Where Prometheus is.
-        settings: Where its files lie.
-        data: Where it keeps its own.
-        dashboards: Where those of Rucket lie.
-        home: What comes with Grafana.
+        plan: Provides the ports of both services.
+        settings: The directory for Grafana's configuration.
+        data: The directory for Grafana's data.
+        dashboards: The directory with Rucket's dashboards.
+        home: Grafana's installation directory.
     """
     return WatchingProgram(
         "grafana",
@@ -164,7 +164,10 @@ def _url(port: int) -> str:
 
 
 def _prometheus_texts(plan: MonitoringPlan) -> dict[str, str]:
-    """Its files. JSON is YAML, too. Rules and dashboards need the job and both labels."""
+    """Return Prometheus's files. The configuration is written as JSON, which is valid YAML.
+
+    The rules and dashboards depend on the job name and on the `region` and `node` labels.
+    """
     targets = [
         {
             "targets": [urlsplit(one.url).netloc],
@@ -176,7 +179,7 @@ def _prometheus_texts(plan: MonitoringPlan) -> dict[str, str]:
         "global": {
             "scrape_interval": _INTERVAL,
             "evaluation_interval": _INTERVAL,
-            # Keeps the alerts of stacks apart that share an Alertmanager and region names.
+            # Distinguishes the alerts of stacks that share an Alertmanager and region names.
             "external_labels": {"stack": plan.stack},
         },
         "alerting": {"alertmanagers": [_alertmanager(url) for url in plan.alertmanagers]},

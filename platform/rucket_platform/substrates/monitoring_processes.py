@@ -1,13 +1,11 @@
-"""Prometheus and Grafana of a deployment, as processes of this machine.
+"""Runs a deployment's Prometheus and Grafana as local processes.
 
-```
-<directory>/
-├── prometheus/    prometheus.yaml · alerts.yaml · data/ · log/prometheus.log · prometheus.json
-└── grafana/       grafana.ini · provisioning/ · data/ · log/grafana.log · grafana.json
-```
+    <directory>/
+    ├── prometheus/    prometheus.yaml · alerts.yaml · data/ · log/prometheus.log · prometheus.json
+    └── grafana/       grafana.ini · provisioning/ · data/ · log/grafana.log · grafana.json
 
-Both come from PATH. Grafana is left out where it isn't installed; Prometheus has to be there. They
-listen on loopback, and so need no password: Grafana lets everybody look and nobody change anything.
+Both programs are found on PATH. Prometheus is required, and Grafana is optional. They listen only
+on loopback, so they need no password. Grafana allows anonymous read-only access.
 """
 
 from __future__ import annotations
@@ -41,10 +39,10 @@ _HEALTH_TIMEOUT_S = 2.0
 
 @dataclass(frozen=True, slots=True)
 class _Process:
-    """One of them.
+    """The process of either Prometheus or Grafana.
 
     Attributes:
-        command: What runs it; empty where it isn't installed.
+        command: The command to run. Empty if the program is not installed.
     """
 
     program: WatchingProgram
@@ -64,7 +62,7 @@ class _Process:
         return DetachedProcess(name, self.files, self.program.arguments)
 
     def status(self) -> NodeStatus:
-        """Whether it runs as planned; one that goes by something else is dead."""
+        """Return the status. A process with an outdated configuration counts as dead."""
         record = self.files.read_record()
         if self.process.running() is None or record is None or record.config_digest != self.digest:
             return NodeStatus.DEAD
@@ -94,15 +92,15 @@ class _Process:
 
 
 class MonitoringProcesses:
-    """Runs them. Every method may be repeated, also after it was cut off at any point."""
+    """Runs both services. All methods are idempotent and can be retried after an interruption."""
 
     def ensure(self, plan: MonitoringPlan) -> MonitoringView:
-        """Make both run exactly as planned; leave alone what does.
+        """Start or restart each service that is not running as planned.
 
         Raises:
-            SubstrateError: Prometheus isn't installed.
-            PortInUse: Somebody else holds a port.
-            NodeStartFailed: One ended, or wasn't ready in time.
+            SubstrateError: Prometheus is not installed.
+            PortInUse: Another process uses a required port.
+            NodeStartFailed: A service exited or was not ready in time.
         """
         for program in _installed(plan):
             if not program.command:
@@ -119,12 +117,12 @@ class MonitoringProcesses:
         return self.observe(plan)
 
     def observe(self, plan: MonitoringPlan) -> MonitoringView:
-        """Look at both; the worse of them says how they are."""
+        """Check both services and report the worse status."""
         states = {one.program.name: one.status() for one in _installed(plan)}
         return view_of(plan, states)
 
     def remove(self, plan: MonitoringPlan) -> None:
-        """Stop both; what Prometheus has recorded stays unless told otherwise."""
+        """Stop both services. Recorded metrics are kept unless `plan.deletes_data` is set."""
         for one in _both(plan):
             if not one.files.directory.exists():
                 continue
@@ -136,7 +134,7 @@ class MonitoringProcesses:
 
 
 def _installed(plan: MonitoringPlan) -> list[_Process]:
-    """Prometheus in any case, and Grafana where it is installed."""
+    """Return Prometheus, followed by Grafana if it is installed."""
     first, second = _both(plan)
     return [first, second] if second.command else [first]
 
@@ -156,7 +154,7 @@ def _both(plan: MonitoringPlan) -> tuple[_Process, _Process]:
 
 
 def _grafana_command() -> tuple[tuple[str, ...], Path | None]:
-    """What runs Grafana, and where its own files are; nothing where it isn't installed."""
+    """Return Grafana's command and home directory. The command is empty if it is not installed."""
     for name, subcommand in (("grafana", ("server",)), ("grafana-server", ())):
         found = shutil.which(name)
         if found is None:

@@ -1,4 +1,4 @@
-"""Access to the nodes of a region as they are now, regardless of what is planned."""
+"""Access to the current state of a region's nodes, regardless of their plans."""
 
 from __future__ import annotations
 

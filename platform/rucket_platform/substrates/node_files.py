@@ -1,13 +1,11 @@
-"""The files of a node that runs as a local process, all in its own directory.
+"""The files in the directory of a node that runs as a local process.
 
-```
 <directory>/            0700
-├── rucket.toml         0600, the settings, with the root secret
-├── node.json           0600, what runs: pid, start time, command, digest of the settings it read
-├── node.lock           held by whoever starts or stops the node
-├── data/               unless the device lies elsewhere
-└── log/node.log        stdout and stderr; node.log.1 is the one before
-```
+├── rucket.toml         0600, the settings, including the root secret
+├── node.json           0600, the process's PID, start time, command and settings digest
+├── node.lock           held while the node is being started or stopped
+├── data/               the default data directory
+└── log/node.log        stdout and stderr, rotated to node.log.1
 """
 
 from __future__ import annotations
@@ -37,11 +35,11 @@ _TAIL_SIZE_BYTES_MAX = 64 * 1024
 
 @dataclass(frozen=True, slots=True)
 class NodeRecord:
-    """What was started.
+    """The record of a started process.
 
     Attributes:
-        command: Executable with leading arguments, as in the plan.
-        config_digest: SHA-256 of the `rucket.toml` that the process read, hex.
+        command: The executable and leading arguments from the plan.
+        config_digest: The hexadecimal SHA-256 of the `rucket.toml` that the process read.
     """
 
     process: ProcessIdentity
@@ -51,10 +49,10 @@ class NodeRecord:
 
 @dataclass(frozen=True, slots=True)
 class NodeFiles:
-    """The files below one node's directory.
+    """The files in a node's directory.
 
     Attributes:
-        name: What they are called by.
+        name: The base name of the log, record and lock files.
     """
 
     directory: Path
@@ -67,52 +65,52 @@ class NodeFiles:
 
     @property
     def log(self) -> Path:
-        """What it writes to stdout and stderr."""
+        """The file that receives the process's stdout and stderr."""
         return self.directory / "log" / f"{self.name}.log"
 
     @property
     def record(self) -> Path:
-        """Where `NodeRecord` lies."""
+        """The path of the `NodeRecord`."""
         return self.directory / f"{self.name}.json"
 
     def prepare(self) -> None:
-        """Make the directories, readable by their owner only."""
+        """Create the directories with owner-only permissions."""
         for directory in (self.directory, self.log.parent):
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             directory.chmod(0o700)
 
     @contextmanager
     def locked(self) -> Iterator[None]:
-        """Hold the node's lock; waits for whoever holds it. Ends with the process."""
+        """Acquire the node's lock, blocking if necessary. The lock is released on process exit."""
         with (self.directory / f"{self.name}.lock").open("a") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             yield
 
     def read_config(self) -> str | None:
-        """Read the settings as they are on disk."""
+        """Return the text of `rucket.toml`, or None if the file is missing."""
         try:
-            # Whoever changed it by hand may have saved it as something else: that is a change.
+            # A manual edit may have changed the encoding, which should show up as drift.
             return self.config.read_text(encoding="utf-8", errors="replace")
         except FileNotFoundError:
             return None
 
     def read_settings(self) -> dict[str, Any]:
-        """Read the settings as values; none if they are missing or damaged by hand."""
+        """Parse `rucket.toml`. Returns an empty dict if the file is missing or invalid."""
         try:
             return tomllib.loads(self.read_config() or "")
         except tomllib.TOMLDecodeError:
             return {}
 
     def drain_timeout_s(self) -> float:
-        """How long the server takes at most to end by itself, as its settings say."""
+        """Return the server's configured timeout for a graceful shutdown."""
         server = self.read_settings().get("server", {})
         return float(server.get("shutdown_timeout_s", _DEFAULT_SHUTDOWN_TIMEOUT_S))
 
     def read_record(self) -> NodeRecord | None:
-        """Read what was started; None if nothing is recorded or the record is cut off.
+        """Read the record. Returns None if it is missing or truncated.
 
         Raises:
-            SubstrateError: A newer version wrote it.
+            SubstrateError: A newer version wrote the record.
         """
         try:
             body = json.loads(self.record.read_text(encoding="utf-8"))
@@ -130,7 +128,7 @@ class NodeFiles:
         )
 
     def write_record(self, record: NodeRecord) -> None:
-        """Record what was started."""
+        """Record a started process."""
         body = {
             "format_version": _FORMAT_VERSION,
             "pid": record.process.pid,
@@ -141,12 +139,12 @@ class NodeFiles:
         write_private(self.record, json.dumps(body, indent=2) + "\n")
 
     def rotate_log(self) -> None:
-        """Put a long log aside, so that two files bound what logs take."""
+        """Rotate the log if it is too large, keeping a single older file."""
         if self.log.exists() and self.log.stat().st_size > _LOG_SIZE_BYTES_MAX:
             self.log.replace(self.log.with_name(f"{self.name}.log.1"))
 
     def log_tail(self, *, since_bytes: int, lines: int) -> tuple[str, ...]:
-        """Read the last lines that were written after the log was `since_bytes` long."""
+        """Return the last lines of the log that were written after offset `since_bytes`."""
         try:
             with self.log.open("rb") as log:
                 end = log.seek(0, os.SEEK_END)
@@ -157,9 +155,9 @@ class NodeFiles:
         return tuple(text.splitlines()[-lines:])
 
     def forget(self, data_dir: Path, *, delete_data: bool) -> None:
-        """Remove what was started; with `delete_data` everything, else all but data and settings.
+        """Delete the process record. With `delete_data`, also delete the data and the settings.
 
-        The settings stay with the data because they hold the credentials that open it.
+        The settings are kept with the data, because they contain the credentials for accessing it.
         """
         self.record.unlink(missing_ok=True)
         if delete_data:
@@ -173,12 +171,12 @@ class NodeFiles:
 
 
 def digest(config_text: str) -> str:
-    """Digest settings, to compare them without keeping them."""
+    """Return a SHA-256 digest, so that settings can be compared without storing them."""
     return hashlib.sha256(config_text.encode()).hexdigest()
 
 
 def write_private(path: Path, text: str) -> None:
-    """Write a file whole or not at all, readable by its owner only."""
+    """Write a file atomically, with owner-only permissions."""
     draft = path.with_name(path.name + ".new")
     draft.unlink(missing_ok=True)
     descriptor = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)

@@ -27,9 +27,9 @@ class Obstacle:
     """The reason why an action has to wait.
 
     Attributes:
-        reason: Complete sentences that also say what the operator can do.
-        backlog: The amount of background work that will remove the obstacle, or None if there is
-            no such work.
+        reason: Complete sentences that also explain what the operator can do.
+        backlog: The amount of background work that will remove the obstacle, or None if there
+            is no such work.
         is_host_off: Whether a host is unreachable, which waiting is unlikely to fix.
     """
 

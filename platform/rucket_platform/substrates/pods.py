@@ -1,4 +1,4 @@
-"""The pods of a region in Kubernetes, by `kubectl`."""
+"""Accesses the pods of a Kubernetes region through `kubectl`."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
 CONTAINER: Final = "rucket"
-"""The one of each pod that runs the server."""
+"""The name of the container that runs the server in each pod."""
 SETTINGS: Final = ("-c", "/etc/rucket/rucket.toml")
-"""The option by which the command `rucket` there finds its server and the root user."""
+"""The option that gives the `rucket` command in a pod its server address and root credentials."""
 _POD_NAME_LABEL: Final = "statefulset.kubernetes.io/pod-name"
 _TIMEOUT_S: Final = 90.0
 _LAST_WORDS_LENGTH: Final = 600
@@ -25,11 +25,11 @@ _LAST_WORDS_LENGTH: Final = 600
 
 @dataclass(frozen=True, slots=True)
 class Pods:
-    """Those of one release; each method raises SubstrateError where kubectl is missing or fails.
+    """The pods of a Helm release. Methods raise `SubstrateError` if kubectl is missing or fails.
 
     Attributes:
-        release: Its name, which is that of its StatefulSet.
-        context: Of the kubeconfig; None for the current one.
+        release: The release name, which is also the name of its StatefulSet.
+        context: The kubeconfig context, or None for the current context.
     """
 
     release: str
@@ -38,12 +38,12 @@ class Pods:
 
     @property
     def title(self) -> str:
-        """For messages."""
+        """A description of the release for messages."""
         where = "" if self.context is None else f" of {self.context}"
         return f"release {self.release} in namespace {self.namespace}{where}"
 
     def command(self, *arguments: str) -> list[str]:
-        """The command line of kubectl, for their namespace."""
+        """Return a kubectl command line for the release's namespace and context."""
         kubectl = shutil.which("kubectl")
         if kubectl is None:
             raise SubstrateError("kubectl isn't on PATH: https://kubernetes.io/docs/tasks/tools")
@@ -51,7 +51,7 @@ class Pods:
         return [kubectl, "--namespace", self.namespace, *context, *arguments]
 
     def kubectl(self, *arguments: str, text: str = "") -> str:
-        """Run it, with `text` as its input; return what it prints."""
+        """Run kubectl with `text` on stdin, and return its stdout."""
         try:
             done = subprocess.run(
                 self.command(*arguments),
@@ -68,11 +68,11 @@ class Pods:
         return done.stdout
 
     def get(self, *what: str) -> dict[str, Any]:
-        """An object of Kubernetes, such as `pod/eu-0`."""
+        """Fetch a Kubernetes object, such as `pod/eu-0`."""
         return self._parsed(self.kubectl("get", *what, "--output=json"))
 
     def all(self) -> list[dict[str, Any]]:
-        """The pods of the StatefulSet, without those of jobs and tests."""
+        """Return the pods of the StatefulSet, excluding the pods of jobs and tests."""
         selector = f"app.kubernetes.io/instance={self.release},{_POD_NAME_LABEL}"
         return list(self.get("pods", f"--selector={selector}")["items"])
 
@@ -92,16 +92,16 @@ class Pods:
         return found
 
     def execute(self, pod: str | None, command: Sequence[str]) -> str:
-        """Run a command beside a server: in `pod/NAME`, or in a pod that is ready."""
+        """Run a command in the server container of `pod/NAME`, or of any ready pod if None."""
         where = pod or f"statefulset/{self.release}"
         return self.kubectl("exec", where, "--container", CONTAINER, "--", *command)
 
     def ask(self, pod: str | None, command: Sequence[str]) -> dict[str, Any]:
-        """The same for a command that prints JSON."""
+        """Like `execute`, and parse the command's output as JSON."""
         return self._parsed(self.execute(pod, command))
 
     def geo_status(self) -> GeoStatus:
-        """Ask a pod that is ready how far other regions are."""
+        """Return the replication status that a ready pod reports."""
         return geo_status_of(self.ask(None, ("rucket", "geo", "status", *SETTINGS, "-f", "json")))
 
     def _parsed(self, text: str) -> dict[str, Any]:
@@ -112,7 +112,7 @@ class Pods:
 
 
 def is_ready(pod: Mapping[str, Any]) -> bool:
-    """Whether Services lead to the pod."""
+    """Whether Services route to the pod."""
     return "deletionTimestamp" not in pod["metadata"] and any(
         one["type"] == "Ready" and one["status"] == "True"
         for one in pod["status"].get("conditions", ())
@@ -120,7 +120,7 @@ def is_ready(pod: Mapping[str, Any]) -> bool:
 
 
 def trouble_of(pod: Mapping[str, Any]) -> str:
-    """Why a pod isn't ready: the last words of a failed container, or what it waits for."""
+    """Explain why a pod is not ready, using its termination message or waiting reason."""
     status = pod["status"]
     reasons = []
     for container in (

@@ -1,4 +1,4 @@
-"""Finds out whether a port is free and, if not, who holds it."""
+"""Finds free ports, and identifies the process that uses a port."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ from rucket_platform.wait import wait_until
 if TYPE_CHECKING:
     from rucket_platform.settings_file.server_config import ServerSettings
 
-# Below the ports that outgoing connections are given: one of them could take a port between our
-# asking and the server's.
+# Stay below the ephemeral port range. Otherwise an outgoing connection could take a port between
+# this check and the server's bind.
 _OFFERED = range(18_000, 32_000)
 _PATIENCE_S = 3.0
 
 
 def is_free(address: str, port: int) -> bool:
-    """Tell whether a server could listen there now."""
+    """Return whether a server could listen on the address and port now."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     with socket.socket(family, socket.SOCK_STREAM) as probe:
-        # Servers set this too: connections of a dead server in TIME_WAIT don't count.
+        # Like a server, ignore connections in TIME_WAIT that a previous server left.
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             probe.bind((address, port))
@@ -38,10 +38,10 @@ def is_free(address: str, port: int) -> bool:
 
 
 def find_free(address: str, count: int) -> tuple[int, ...]:
-    """Ports that are free now, for servers that are about to start.
+    """Return `count` ports that are currently free, for servers that are about to start.
 
     Raises:
-        SubstrateError: There are not so many.
+        SubstrateError: There are not enough free ports.
     """
     found: list[int] = []
     for port in random.sample(_OFFERED, len(_OFFERED)):
@@ -53,10 +53,10 @@ def find_free(address: str, count: int) -> tuple[int, ...]:
 
 
 def find_free_pairs(address: str, count: int) -> tuple[int, ...]:
-    """Ports that are free now, each with the one above it, for servers that listen on both.
+    """Return the first ports of `count` pairs of consecutive free ports.
 
     Raises:
-        SubstrateError: There are not so many.
+        SubstrateError: There are not enough free pairs.
     """
     found: list[int] = []
     even = [port for port in _OFFERED if port % 2 == 0]
@@ -69,14 +69,14 @@ def find_free_pairs(address: str, count: int) -> tuple[int, ...]:
 
 
 def require_free(address: str, *ports: int) -> None:
-    """Make sure that a server can listen on each of `ports`.
+    """Wait briefly until all `ports` are free.
 
     Raises:
-        PortInUse: Somebody else does, and keeps doing so.
+        PortInUse: Another process keeps using a port.
     """
     for port in ports:
         try:
-            # The children of a node that was killed hold its ports a moment longer.
+            # The children of a killed node may hold its ports for a moment.
             wait_until(
                 lambda port=port: is_free(address, port),  # type: ignore[misc]
                 timeout_s=_PATIENCE_S,
@@ -87,10 +87,10 @@ def require_free(address: str, *ports: int) -> None:
 
 
 def require_free_for_nodes(settings: ServerSettings, name: str) -> None:
-    """The same for the ports at which other nodes reach node `name`, of its region and of others.
+    """Like `require_free`, for the cluster and replication ports of node `name`.
 
     Raises:
-        PortInUse: As `require_free`.
+        PortInUse: Another process keeps using a port.
     """
     own = member_addresses(settings.sections).get(name)
     if own is not None:
@@ -102,7 +102,7 @@ def require_free_for_nodes(settings: ServerSettings, name: str) -> None:
 
 
 def describe_holder(port: int) -> str:
-    """Name the process that listens on `port`, as far as this user may know."""
+    """Describe the process that listens on `port`, as far as the current user can determine."""
     try:
         connections = psutil.net_connections(kind="tcp")
     except psutil.AccessDenied:

@@ -1,7 +1,8 @@
-"""Processes by pid *and* start time.
+"""Identifies processes by PID and start time.
 
-A pid alone lies twice: it is reused, and a killed process that nobody reaps (in a container
-without an init) stays in the table as a zombie that answers `kill -0`. Zombies are dead here.
+A PID alone is unreliable for two reasons. PIDs are reused, and a killed process that is never
+reaped (as in a container without an init) remains as a zombie that passes `kill -0`. This module
+treats zombies as dead.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ import psutil
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-# psutil derives start times from clock ticks; two readings agree to within one tick.
+# psutil derives start times from clock ticks, so two readings may differ by a tick.
 _START_TIME_TOLERANCE_S = 0.05
 
 _CHILD_NAME_PREFIX = "rucket-"
@@ -22,14 +23,14 @@ _CHILD_NAME_PREFIX = "rucket-"
 
 @dataclass(frozen=True, slots=True)
 class ProcessIdentity:
-    """One process, never another that got its pid later."""
+    """Identifies a process, even if its PID is reused later."""
 
     pid: int
     started_at: float
 
 
 def identify(pid: int) -> ProcessIdentity | None:
-    """Read the identity of a living process."""
+    """Return the identity of a process, or None if it does not exist."""
     try:
         return ProcessIdentity(pid, psutil.Process(pid).create_time())
     except psutil.NoSuchProcess:
@@ -37,7 +38,7 @@ def identify(pid: int) -> ProcessIdentity | None:
 
 
 def living_process(identity: ProcessIdentity) -> psutil.Process | None:
-    """Find the process unless it is dead, a zombie, or another one by now."""
+    """Return the process, or None if it has exited, is a zombie or its PID has been reused."""
     try:
         process = psutil.Process(identity.pid)
         same = abs(process.create_time() - identity.started_at) <= _START_TIME_TOLERANCE_S
@@ -47,11 +48,11 @@ def living_process(identity: ProcessIdentity) -> psutil.Process | None:
 
 
 def find_by_arguments(arguments: Sequence[str]) -> ProcessIdentity | None:
-    """Find the oldest process whose command line ends in `arguments`.
+    """Find the oldest process whose command line ends with `arguments`.
 
-    A start that was cut off between spawning the process and recording it is found this way.
-    Children share their parent's command line, and may outlive it for a moment; they are younger,
-    and have names of their own.
+    This recovers a process whose start was interrupted before it was recorded. Child processes
+    share their parent's command line and may briefly outlive it, but they are younger and have
+    distinct process names.
     """
     wanted = list(arguments)
     found: list[ProcessIdentity] = []

@@ -1,7 +1,7 @@
-"""Where nodes run: the interface that every substrate implements.
+"""The interface of a substrate, which is the environment that nodes run in.
 
-A substrate knows processes (or containers, or hosts), files and ports. It knows nothing of
-Pulumi and nothing of S3 beyond a node's health.
+A substrate manages processes, containers or hosts, along with their files and ports. It does not
+depend on Pulumi, and its only use of the S3 port is the health check.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class NodeStatus(StrEnum):
-    """Whether a node runs."""
+    """The run state of a node."""
 
     RUNNING = "running"
     NOT_READY = "not ready"
@@ -28,7 +28,7 @@ class NodeStatus(StrEnum):
 
 
 class ConfigStatus(StrEnum):
-    """Whether a node obeys the settings that were declared."""
+    """Whether a node's settings match the declared settings."""
 
     AS_DECLARED = "as declared"
     CHANGED_BY_HAND = "changed by hand"
@@ -38,18 +38,18 @@ class ConfigStatus(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class NodePlan:
-    """A node as it shall be.
+    """The desired state of a node.
 
     Attributes:
-        directory: Its own directory; identifies it.
-        command: The server's executable with leading arguments.
-        settings: What its `rucket.toml` says.
-        start_timeout_s: How long it may take until it is ready.
-        image: The container image that it runs from; None for a process of this machine.
-        certificate: What it shows to clients; None for plain HTTP.
+        directory: The node's directory, which also identifies it.
+        command: The server's executable and leading arguments.
+        settings: The contents of the node's `rucket.toml`.
+        start_timeout_s: The maximum time for the node to become ready.
+        image: The container image, or None for a local process.
+        certificate: The TLS certificate, or None for plain HTTP.
         may_start_empty: Whether the node may abandon data that no other node can restore.
-        former_directories: Its data directories at the last successful deployment.
-        deletes_data: Whether directories that it no longer uses are erased.
+        former_directories: The node's data directories at the last successful deployment.
+        deletes_data: Whether directories that the node no longer uses are erased.
     """
 
     region: str
@@ -67,10 +67,10 @@ class NodePlan:
 
 @dataclass(frozen=True, slots=True)
 class Observation:
-    """A node as it is.
+    """The observed state of a node.
 
     Attributes:
-        pid: Of the supervisor process; None unless there is one.
+        pid: The ID of the supervisor process, or None if it is not running.
     """
 
     status: NodeStatus
@@ -79,21 +79,23 @@ class Observation:
 
 
 class Substrate(Protocol):
-    """Runs nodes. Every method may be repeated, also after it was cut off at any point."""
+    """Runs nodes. All methods are idempotent and can be retried after an interruption."""
 
     def ensure(self, plan: NodePlan) -> Observation:
-        """Make the node run exactly as planned; leave it alone if it does.
+        """Start or restart the node unless it is already running as planned.
 
         Raises:
-            PortInUse: Somebody else holds one of its ports.
-            NodeStartFailed: It ended, or was not ready in time.
+            PortInUse: Another process uses a port that the node needs.
+            NodeStartFailed: The node exited or was not ready in time.
         """
 
     def observe(self, plan: NodePlan) -> Observation:
-        """Look at the node without touching it."""
+        """Read the node's state without changing it."""
 
     def status(self, directory: Path, endpoint: str) -> tuple[NodeStatus, int | None]:
-        """Tell whether the node runs, and its pid, without knowing what was planned."""
+        """Return the node's status and process ID, without needing its plan."""
 
     def remove(self, directory: Path, data_dir: Path, *, delete_data: bool) -> None:
-        """Stop the node and forget it; keep its data and credentials unless told otherwise."""
+        """Stop and remove the node. Its data and credentials are kept unless `delete_data` is
+        set.
+        """

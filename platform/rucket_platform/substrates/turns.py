@@ -48,16 +48,16 @@ def ensure_in_turn(
     restart: Callable[[], None],
     neighbours: Neighbours | None = None,
 ) -> Observation:
-    """Restart the node unless it runs as planned, in its turn if others go on meanwhile.
+    """Restart the node unless it is running as planned, as part of a rolling restart if needed.
 
     Args:
-        plan: The node as it shall be.
-        observe: Tells how it is.
-        restart: Has it run as planned.
-        neighbours: The nodes of its region; those of this machine unless given.
+        plan: The desired state of the node.
+        observe: Returns the node's current state.
+        restart: Starts or restarts the node as planned.
+        neighbours: The nodes of the region. Defaults to the nodes on this machine.
 
     Raises:
-        SubstrateError: Too few of the others are ready, or what `restart` raises.
+        SubstrateError: Too few peers are ready, or `restart` failed.
     """
     seen = observe()
     if _is_as_planned(seen):
@@ -92,13 +92,14 @@ def turn_to_restart(plan: NodePlan, neighbours: Neighbours) -> Iterator[bool]:
 
 @contextmanager
 def turn_to_stop(plan: NodePlan, neighbours: Neighbours, refusal: str) -> Iterator[None]:
-    """Wait until `ok-to-stop` passes for the node. Its turn ends with the block.
+    """Wait until `ok-to-stop` passes for the node, and hold its turn during the block.
 
     Args:
-        refusal: The start of the error message, which says what was not done.
+        refusal: The start of the error message, which names the action that was not performed.
 
     Raises:
-        SubstrateError: The check kept failing for `start_timeout_s`, and repair made no progress.
+        SubstrateError: The check kept failing for `start_timeout_s`, and repair made no
+            progress.
     """
     # Nodes that are being added become ready only after the current members have restarted.
     is_member = bool(member_addresses(plan.settings.sections))
@@ -142,11 +143,11 @@ def _is_a_region_of_several(plan: NodePlan) -> bool:
 
 
 def _needs_turn(plan: NodePlan, neighbours: Neighbours) -> bool:
-    """Tell whether the node can be restarted while the others go on as they are.
+    """Return whether the change can be applied by a rolling restart.
 
-    It can't where members are reached elsewhere, or know each other by another secret: it would no
-    longer be understood by those that go by the old settings, so that all have to restart together.
-    Members that come or go are no hindrance.
+    If the peer addresses or the cluster secret change, a restarted node could not communicate with
+    nodes that have the old settings, so all nodes must restart together. Adding or removing nodes
+    does not prevent a rolling restart.
     """
     planned = plan.settings.sections
     present = neighbours.settings(plan.name)

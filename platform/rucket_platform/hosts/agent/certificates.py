@@ -16,8 +16,9 @@ FILE_NAMES = ("certificate.pem", "key.pem")
 def certify(request: CertifyRequest) -> CertifyResponse:
     """Install a certificate.
 
-    A node that is serving TLS gets a new certificate only in its turn, and gets the previous one
-    back if it is not healthy afterwards. Any other node is checked by its next start.
+    A node that is serving TLS gets a new certificate only while it holds the rolling-update turn.
+    If the node is unhealthy afterwards, the previous certificate is restored. On any other node,
+    the next start validates the certificate.
     """
     require_owner(request["owner"])
     wanted = dict(zip(FILE_NAMES, (request["certificate"], request["key"]), strict=True))
@@ -55,7 +56,10 @@ def _write(texts: dict[str, str]) -> None:
 
 
 def _renewal_failure(timeout_s: float, *, will_restart: bool) -> str:
-    """Wait until the server presents the new certificate and is ready. Return why it does not."""
+    """Wait until the server presents the new certificate and is ready.
+
+    Returns the reason for a failure, or an empty string on success.
+    """
     certificate, key = (layout.SETTINGS / "tls" / name for name in FILE_NAMES)
     try:
         # The server loads the files in the same way, but only logs a failure.

@@ -57,7 +57,7 @@ def delete(paths: list[Path]) -> None:
     """Delete a node's directories.
 
     Raises:
-        Refused: One of them holds another user's files. Nothing was deleted.
+        Refused: A directory holds another user's files. Nothing was deleted.
     """
     account = system.find_account()
     if account is None:

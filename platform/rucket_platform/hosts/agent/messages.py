@@ -24,12 +24,12 @@ class Refused(Exception):
 
 @dataclass(frozen=True)
 class Operation(Generic[Request, Response]):
-    """One kind of request.
+    """A type of request that the agent handles.
 
     Attributes:
-        name: Its name on the wire.
-        is_read_only: Whether it may run while another operation changes the host.
-        program: The module whose `main` handles it.
+        name: The operation's name on the wire.
+        is_read_only: Whether the operation may run while another operation changes the host.
+        program: The module whose `main` handles the operation.
     """
 
     name: str
@@ -71,10 +71,10 @@ class FactsRequest(TypedDict):
 
 
 class Facts(TypedDict):
-    """What a host is and has.
+    """A host's system properties and deployment state.
 
     Attributes:
-        free_bytes: For the directory of releases and then for the data directory.
+        free_bytes: The free space for the releases directory and then for the data directory.
         release: The release that last became ready.
         disk_problems: Reasons why the node must not start, such as a disk that is not mounted.
         disk_warnings: Directories that are on the root disk, perhaps by mistake.
@@ -104,7 +104,10 @@ class InstallRequest(TypedDict):
 
 
 class ObserveRequest(TypedDict):
-    """`health` is the URL of the readiness check. `with_size` reads the size of every file."""
+    """A request for the state of the node.
+
+    `health` is the URL of the readiness check. `with_size` also sums the sizes of all files.
+    """
 
     health: str
     data_dir: str
@@ -130,13 +133,13 @@ class NodeState(TypedDict):
 
 
 class ApplyRequest(TypedDict):
-    """Everything that a node runs with.
+    """The complete configuration to run a node with.
 
     Attributes:
         config: The text of `rucket.toml`.
         unit: The text of `rucket.service`.
-        digest: Identifies the settings, the unit and the release.
-        directories: The data directory comes first.
+        digest: A hash of the settings, the unit and the release.
+        directories: The node's directories, starting with the data directory.
         health: The URL of the readiness check.
     """
 
@@ -153,7 +156,7 @@ class ApplyRequest(TypedDict):
 
 
 class CertifyRequest(TypedDict):
-    """A certificate and its key in PEM. `has_turn` permits changing what clients are shown."""
+    """A certificate and its key in PEM format. `has_turn` allows replacing a live certificate."""
 
     owner: Owner
     certificate: str
@@ -164,7 +167,7 @@ class CertifyRequest(TypedDict):
 
 
 class CertifyResponse(TypedDict):
-    """`needs_turn` is true if nothing was done because the request had no turn."""
+    """`needs_turn` is true if nothing was done because the request did not set `has_turn`."""
 
     needs_turn: bool
 
@@ -196,14 +199,14 @@ class ProxyResponse(TypedDict):
 
 
 class HideRequest(TypedDict):
-    """`timeout_s` bounds the wait for the restarted server."""
+    """A request to restart the server on loopback. `timeout_s` bounds the wait for readiness."""
 
     owner: Owner
     timeout_s: float
 
 
 class RemoveRequest(TypedDict):
-    """With `delete_data`, the contents of `data_dir` and `devices` are deleted."""
+    """A request to remove the node. `delete_data` also empties `data_dir` and `devices`."""
 
     owner: Owner
     data_dir: str
@@ -219,13 +222,13 @@ class DisksRequest(TypedDict):
 
 
 class EraseDisksRequest(DisksRequest):
-    """A directory that contains one of `keep` is not erased."""
+    """A request to erase directories, except any directory that contains a path in `keep`."""
 
     keep: list[str]
 
 
 class DiskContents(TypedDict):
-    """`empty`, `used`, `retired` or `unreadable`, by path."""
+    """The state of each directory by path: `empty`, `used`, `retired` or `unreadable`."""
 
     contents: dict[str, str]
 
@@ -276,21 +279,24 @@ class Service(TypedDict):
 
 
 class ObserveServicesRequest(TypedDict):
-    """The first service is required and the others are optional. `place` holds their files."""
+    """A request for the state of services whose files are in `place`.
+
+    The first service is required, and the rest are optional.
+    """
 
     place: NotRequired[str]
     services: list[Service]
 
 
 class StartServicesRequest(ObserveServicesRequest):
-    """`stack` owns the services."""
+    """A request to start services on behalf of `stack`."""
 
     stack: str
     timeout_s: float
 
 
 class RemoveServicesRequest(TypedDict):
-    """With `delete_data`, the data that the services recorded is deleted too."""
+    """A request to remove services. `delete_data` also deletes the data that they recorded."""
 
     place: NotRequired[str]
     stack: str
@@ -299,7 +305,7 @@ class RemoveServicesRequest(TypedDict):
 
 
 ServiceStates = dict[str, str]
-"""`running`, `not ready` or `dead`, by service name."""
+"""The state of each service by name: `running`, `not ready` or `dead`."""
 
 FACTS = Operation[FactsRequest, Facts]("facts", is_read_only=True)
 LISTEN = Operation[ListenRequest, Empty]("listen", is_read_only=True)

@@ -1,4 +1,4 @@
-"""Which stack's node a host has. A stack never changes the node of another stack."""
+"""Tracks which stack owns a host's node. A stack never changes another stack's node."""
 
 from __future__ import annotations
 

@@ -51,7 +51,10 @@ def stop() -> None:
 
 
 def wait_for_listener(unit: str, port: int, count_before: int, timeout_s: float) -> bool:
-    """Wait until a started unit listens too. A request could be answered by the other process."""
+    """Wait until a started unit also listens on `port`.
+
+    A health check cannot be used, because the other process might handle the request.
+    """
     deadline_s = time.monotonic() + timeout_s
     while listener_count(port) <= count_before:
         if time.monotonic() > deadline_s or not system.is_unit_active(unit):

@@ -1,4 +1,4 @@
-"""Deploys a Rucket region on AWS, including its network, EC2 instances and load balancer."""
+"""Deploys a Rucket region on AWS, including the network, EC2 instances and load balancer."""
 
 from __future__ import annotations
 
@@ -135,7 +135,7 @@ def deploy(topology: Topology, settings: AwsSettings) -> None:
 
 
 def main() -> None:
-    """Read the stack file and deploy its topology."""
+    """Deploy the topology in the stack file."""
     try:
         deploy(read_topology(_config("topology")), read_settings(_config("aws")))
     except TopologyError as error:

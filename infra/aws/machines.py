@@ -123,7 +123,7 @@ def create_machine(
 
 
 def _image(instance_type: str) -> str:
-    """Return the latest Debian 12 AMI for the instance type. It has everything a host needs."""
+    """Return the latest Debian 12 AMI for the instance type. A host needs no extra packages."""
     architectures = aws.ec2.get_instance_type(instance_type=instance_type).supported_architectures
     architecture = "arm64" if "arm64" in architectures else "x86_64"
     image = aws.ec2.get_ami(
@@ -142,7 +142,7 @@ def user_data(
 ) -> str:
     """Return the cloud-init configuration, which mounts the disk before SSH logins are possible.
 
-    Nothing is downloaded at boot. An empty disk is formatted, and the file system grows with its
+    Nothing is downloaded at boot. An empty disk is formatted, and the file system grows with the
     volume.
     """
     device = f"/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_{volume_id.replace('-', '')}"

@@ -1,4 +1,4 @@
-"""Creates a region's VPC, with a subnet per availability zone, and its security groups."""
+"""Creates a region's VPC, security groups and a subnet in each availability zone."""
 
 from __future__ import annotations
 

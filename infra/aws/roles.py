@@ -19,8 +19,8 @@ def create_on_call_role(
 ) -> pulumi.Output[str]:
     """Create the on-call role and return its ARN.
 
-    The role can restart a hung instance. It cannot delete an instance, copy a disk or read the user
-    data, which contains the host's private key.
+    The role can restart a hung instance, but cannot delete an instance, copy a disk or read the
+    user data, which contains the host's private key.
     """
     trust = {"Effect": "Allow", "Principal": {"AWS": principals}, "Action": "sts:AssumeRole"}
     role = aws.iam.Role(

@@ -1,7 +1,7 @@
 """The container's health check. Exits with 0 if the server is live, and with 1 otherwise.
 
-The script runs every few seconds, so it imports only a small part of the standard library. Like the
-server, it takes the listen address from the environment or else from /etc/rucket/rucket.toml.
+The script runs every few seconds, so it imports only a small part of the standard library. As in
+the server, the listen address comes from the environment or else from /etc/rucket/rucket.toml.
 """
 
 from __future__ import annotations

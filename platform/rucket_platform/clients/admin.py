@@ -219,13 +219,13 @@ class AdminClient:
             raise AdminApiError(httpx.codes.OK, "UnexpectedAnswer", str(body)[:200]) from error
 
     def remove_node(self, name: str, *, is_lost: bool) -> None:
-        """Drain a node, or drop it at once if it is lost. A node that is already gone is ignored.
+        """Drain a node, or drop a lost node at once. A node that is already gone is ignored.
 
         The server refuses to drop a reachable node that is not safe to destroy. A node that has
         just died still counts as reachable, so that refusal is retried for a short time.
 
         Raises:
-            AdminApiError: The server refuses the removal. The message gives its reasons.
+            AdminApiError: The server refuses the removal. The message gives the reasons.
         """
         path = f"/_cluster/nodes/{name}?force={str(is_lost).lower()}"
         refusals: list[AdminApiError] = []

@@ -24,7 +24,7 @@ _POLICY_NAME = "stack"
 
 @dataclass(frozen=True, slots=True)
 class IamUserRecord:
-    """An IAM user as the server reports it.
+    """An IAM user as reported by the server.
 
     Attributes:
         policy: The inline policy that `put_policy` manages, or None if it is missing.

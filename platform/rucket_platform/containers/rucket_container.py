@@ -77,7 +77,7 @@ class RucketConfig:
 
 
 class RucketContainer(DockerContainer):
-    """A single-node Rucket server. Its data is deleted when the container is stopped.
+    """A single-node Rucket server. Stopping the container deletes the data.
 
     Args:
         image: The image name. `rucketctl image` builds `rucket:latest`.
@@ -94,7 +94,7 @@ class RucketContainer(DockerContainer):
         **options: Options for `DockerContainer`, which passes them to the engine's `create`.
 
     If the server exits or is not ready in time, `start` removes the container and raises
-    `NodeStartFailed` with the last lines of its log.
+    `NodeStartFailed` with the last lines of the log.
     """
 
     def __init__(

@@ -37,7 +37,7 @@ _AFTER_LOCAL_ROUTES: Final = 1
 
 
 def main(action: str, lasts_s: str, claim_bytes: str = "0") -> None:
-    """Inject the fault, confirm it on stdout and wait until it should be cleared."""
+    """Inject the fault, print a confirmation and wait until the fault should be cleared."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     if action == WAIT:
         time.sleep(float(lasts_s))
@@ -60,7 +60,7 @@ def main(action: str, lasts_s: str, claim_bytes: str = "0") -> None:
 def _server_processes() -> list[int]:
     """Return the supervisor's children.
 
-    The supervisor itself is PID 1, so it cannot be stopped or killed from inside its container.
+    The supervisor itself is PID 1, which cannot be stopped or killed from inside the container.
     """
     words = Path("/proc/1/cmdline").read_bytes().split(b"\0")
     if not any(b"rucket" in word for word in words):

@@ -185,7 +185,7 @@ def bytes_of(quantity: str) -> int:
 
 
 def _end(agent: subprocess.Popen[str]) -> str:
-    """Close the agent's stdin so that it clears the fault, and return its stderr."""
+    """Close the agent's stdin to clear the fault, and return the agent's stderr."""
     try:
         return agent.communicate(timeout=_ANSWER_TIMEOUT_S)[1].strip()
     except subprocess.TimeoutExpired:

@@ -83,7 +83,8 @@ class Regions:
 
     Attributes:
         return_after_s: How long a recovered region must stay up before it is preferred again.
-            Until then, it may lack writes that other regions accepted during its outage.
+            Until then, the region may lack writes that other regions accepted during the
+            outage.
         now_s: A monotonic clock.
     """
 

@@ -21,9 +21,9 @@ class Watch:
     Args:
         regions: The regions whose nodes are checked.
         interval_s: The time between two checks of a node.
-        silence_s: If a node has been unreachable for this long, its connections that have been
-            idle for as long are reset. A dead machine does not close its connections, so
-            clients would otherwise hang.
+        silence_s: If a node has been unreachable for this long, connections that have been idle
+            for as long are reset. A dead machine does not close its connections, so clients
+            would otherwise hang.
     """
 
     def __init__(self, regions: Regions, interval_s: float, silence_s: float = _SILENCE_S) -> None:

@@ -1,8 +1,8 @@
 """Checks whether the history of a key is linearizable.
 
-A completed operation takes effect at some instant between its start and its end. An operation with
-an unknown outcome takes effect at any instant after its start, or never. These rules also hold
-across crashes: acknowledged or observed values persist, and unwritten values never appear.
+A completed operation takes effect at some instant between its start and end. An operation with an
+unknown outcome takes effect at any instant after its start, or never. These rules also hold across
+crashes: acknowledged or observed values persist, and unwritten values never appear.
 
 `check_key` processes the starts and ends in time order and tracks every *configuration* that is
 consistent with the history so far. A configuration is the current value and the set of pending

@@ -23,7 +23,7 @@ class HostFronts:
     """Runs the load balancer on `plan.host`. All methods are idempotent."""
 
     def ensure(self, plan: FrontPlan) -> tuple[NodeStatus, int | None]:
-        """Start or restart the load balancer unless it is already running as planned.
+        """Ensure that the load balancer is running as planned, restarting only if necessary.
 
         Raises:
             SubstrateError: The host is unreachable, or the load balancer was not ready in time.

@@ -58,8 +58,8 @@ class HostNeighbours:
 
     Args:
         hosts: The host of each node, by the node's name.
-        own: The node that is being changed. A failure to read its settings is raised, because
-            empty settings would make it look like a new node that needs no safety checks.
+        own: The node that is being changed. A failure to read this node's settings is raised,
+            because empty settings would suggest a new node that needs no safety checks.
     """
 
     def __init__(

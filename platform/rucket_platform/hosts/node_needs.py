@@ -1,4 +1,4 @@
-"""The directories and privileges that a node needs on its host, derived from its settings."""
+"""The directories and privileges that a node needs on a host, derived from the node's settings."""
 
 from __future__ import annotations
 

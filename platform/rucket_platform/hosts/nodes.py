@@ -120,11 +120,11 @@ class HostNodes:
         self._turns = turns or RestartTurns()
 
     def ensure(self, plan: HostPlan) -> HostObservation:
-        """Start or restart the node unless it is already running as planned.
+        """Ensure that the node is running as planned, restarting only if necessary.
 
         Raises:
             SubstrateError: The host is unreachable, the node's peers are unhealthy, or the node did
-                not become ready with its new settings or certificate.
+                not become ready with the new settings or certificate.
         """
         neighbours = self.neighbours(plan)
         if plan.node.certificate is not None:
@@ -150,7 +150,7 @@ class HostNodes:
         return HostNeighbours(plan.stack, plan.node.region, plan.hosts, self._turns, plan.node.name)
 
     def observe(self, plan: HostPlan, *, with_size: bool = False) -> HostObservation:
-        """Read the node's state without changing it. `with_size` also measures its disk usage."""
+        """Return the node's current state. `with_size` also measures disk usage."""
         try:
             found = _observe(plan, with_size=with_size)
         except HostUnreachable:

@@ -6,7 +6,7 @@
         bin/rucket, bin/rucket-front    launchers, to which the host adds a shebang line
         app/, site/                     the server, the load balancer and their dependencies
 
-A release is named after its version and a digest of its contents. A checkout and a wheel of the
+A release's name consists of the version and a digest of the contents. A checkout and a wheel of the
 same commit therefore deploy the same release.
 """
 

@@ -24,7 +24,7 @@ def add_index(layout: Path, architectures: Iterable[str], name: str) -> str:
     """Add an index called `name` of the images named after `architectures`. Return its digest.
 
     Raises:
-        ImageError: An image was built for another architecture than its name says.
+        ImageError: An image was built for a different architecture than its name indicates.
     """
     contents = json.loads((layout / "index.json").read_bytes())
     named = {entry["annotations"][_NAME]: entry for entry in contents["manifests"]}

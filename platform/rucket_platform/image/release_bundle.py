@@ -51,7 +51,7 @@ def package_chart(helm: Path | str, repository: str, tag: str, destination: Path
     """Package the chart with `repository:tag` as its default image, and return the archive.
 
     Raises:
-        ImageError: The packaged chart is invalid, or one of its containers has another image.
+        ImageError: The packaged chart is invalid, or a container uses a different image.
     """
     version = product_version()
     with TemporaryDirectory() as temporary:

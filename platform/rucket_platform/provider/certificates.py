@@ -2,8 +2,8 @@
 
 Unless the user supplies a certificate, a private CA issues a certificate for each node. The CA's
 key exists only in the stack's encrypted state, and each node receives only its own certificate and
-key. Once half of a certificate's lifetime has passed, a refresh marks it as due and `up` renews it.
-Nodes load the new certificate without a restart.
+key. Once half of a certificate's lifetime has passed, a refresh marks the certificate as due and
+`up` issues a replacement. Nodes load the new certificate without a restart.
 """
 
 from __future__ import annotations

@@ -53,7 +53,7 @@ class Fronts(ServicesByPlace[FrontPlan, _Seen]):
 
 
 def front_plan(values: Mapping[str, Any]) -> FrontPlan:
-    """Build a load balancer's plan from its inputs or its recorded state."""
+    """Build a load balancer's plan from inputs or from recorded state."""
     return FrontPlan(
         directory=Path(values["directory"]),
         bind=str(values["bind"]),

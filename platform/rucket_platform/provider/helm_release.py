@@ -128,7 +128,7 @@ class HelmReleaseKind:
 
 
 def release_plan(inputs: Mapping[str, object]) -> ReleasePlan:
-    """Build a release's plan from its inputs or its recorded state."""
+    """Build a release's plan from inputs or from recorded state."""
     context, values = inputs.get("context"), inputs["values"]
     assert isinstance(values, dict)
     return ReleasePlan(

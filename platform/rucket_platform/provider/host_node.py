@@ -170,7 +170,7 @@ class HostNodeKind:
 
 
 def host_plan(inputs: Mapping[str, Any]) -> HostPlan:
-    """Build a node's plan from its inputs or its recorded state."""
+    """Build a node's plan from inputs or from recorded state."""
     directory = Path("/etc/rucket")
     return HostPlan(
         stack=inputs["stack"],

@@ -25,10 +25,10 @@ def host_properties(host: Host) -> dict[str, Any]:
 
 
 def changes_of_place(state: Mapping[str, Any], inputs: Mapping[str, Any]) -> list[str]:
-    """Return the changed properties that move a service and therefore replace it.
+    """Return the changed properties that move a service and therefore force a replacement.
 
     A host is identified by its name, so a new address does not count as a move. `directory` is
-    ignored for a service on a host, because it differs between operators' machines.
+    ignored for a service on a host, because the path differs between operators' machines.
     """
     before, after = ((one.get("host") or {}).get("name") for one in (state, inputs))
     if before != after:

@@ -5,8 +5,8 @@ stack that was destroyed with its data kept recovers them from the hosts. Nothin
 deploying machine, so any operator can run `up`.
 
 For a region, the resource also refuses to move nodes or to replace too many at once, because a
-majority of empty nodes would lose acknowledged writes. For a deployment, it waits for a removed
-region to hand over its data before any node is reconfigured.
+majority of empty nodes would lose acknowledged writes. For a deployment, the resource waits for a
+removed region to hand over its data before any node is reconfigured.
 """
 
 from __future__ import annotations

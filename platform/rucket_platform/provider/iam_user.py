@@ -1,8 +1,8 @@
 """`rucket:platform:IamUser`: a user of the root account, with a policy and access keys.
 
 The resource's ID is the user's name. The server generates the keys and reveals each secret only
-once, so the stack's state is the only record of them. The resource owns all keys of its user: it
-deletes a key that the state does not know, such as one left by an interrupted update.
+once, so the stack's state is the only record of them. The resource owns all keys of the user and
+deletes any key that the state does not know, such as one left by an interrupted update.
 """
 
 from __future__ import annotations

@@ -28,7 +28,7 @@ _SAFETY_PATIENCE_S = 60.0
 
 
 def leave_cluster(directory: Path, is_dead: Callable[[], bool]) -> None:
-    """Drain the local node in `directory`, and wait until its cluster no longer needs it.
+    """Drain the local node in `directory`, and wait until the drain is complete.
 
     Returns immediately if the node is standalone or the whole region is being removed.
 

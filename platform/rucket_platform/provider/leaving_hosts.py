@@ -24,7 +24,7 @@ _RESTART_TIMEOUT_S = 180.0
 
 
 class LeavingHosts:
-    """Accesses a region through its hosts, since this machine may not reach its ports.
+    """Accesses a region through its hosts, since the server ports may be unreachable.
 
     Args:
         nodes: The `host`, `region` and `node` of each node in the region.

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class LeavingPods:
-    """Accesses a region from inside its pods, since this machine may not reach its Service."""
+    """Accesses a region from inside its pods, since the Service may be unreachable."""
 
     def __init__(self, plan: ReleasePlan, releases: HelmReleases) -> None:
         self._plan, self._releases = plan, releases

@@ -30,18 +30,18 @@ _HELM_TIMEOUT_S = 60.0
 
 @dataclass(frozen=True, slots=True)
 class RegionLayout:
-    """The parts of a region's declaration that decide where its data is. It holds no secrets.
+    """The parts of a region's declaration that determine where the data is. Contains no secrets.
 
     Exactly one of `directory`, `hosts` and `namespace` is set.
 
     Attributes:
-        replicas: The S3 regions that it replicates with, including its own. Empty if it does not.
-        nodes: The names of its nodes. Empty in Kubernetes.
+        replicas: All S3 regions of the replication group. Empty without replication.
+        nodes: The node names. Empty in Kubernetes.
         data_dirs: The data directories of some or all of the nodes.
         directory: The parent of the node directories on this machine.
         hosts: The properties of each node's host.
         volumes: The chart values that decide which volumes the pods use.
-        buckets: For each declared bucket, whether removing its declaration deletes its objects.
+        buckets: For each declared bucket, whether removing the declaration deletes the objects.
     """
 
     name: str

@@ -66,9 +66,9 @@ def leave_deployment(
 ) -> None:
     """Wait until the remaining regions have received all data from `region`.
 
-    The region keeps serving clients until its backlog is empty. It then refuses clients and drains
-    the backlog again, so that no acknowledged write is lost. Returns immediately if the region
-    never joined replication or its data has been given up.
+    The region keeps serving clients until the backlog is empty, then refuses clients and drains the
+    backlog again, so that no acknowledged write is lost. Returns immediately if the region never
+    joined replication or its data has been given up.
 
     Args:
         staying: The S3 names of the remaining regions, excluding any that are being added.

@@ -6,7 +6,7 @@ works everywhere. Both are generated once and stored in the stack's encrypted st
 owner-only file next to the regions.
 
 All nodes depend on this resource, so it is updated first. The update waits for a removed region to
-hand over its data while the remaining regions still accept replication from it.
+hand over its data while the remaining regions still accept replication traffic from that region.
 """
 
 from __future__ import annotations

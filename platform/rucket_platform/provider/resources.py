@@ -68,8 +68,8 @@ class CredentialsArgs:
 
     Attributes:
         members: The node names of a cluster, which also gets a cluster secret.
-        shared_access_key_id: With its secret, the pair that a new region adopts instead of
-            generating its own.
+        shared_access_key_id: The ID of the key pair that a new region adopts instead of
+            generating a pair.
         in_kubernetes: Whether the nodes run in Kubernetes, so that `directory` holds only the
             credentials.
         regions_of_deployment: The names of all regions. See `provider/end_of_replication.py`.

@@ -1,8 +1,8 @@
 """The Pulumi provider, which dispatches each engine request to the matching resource type.
 
 An unconfigured instance manages nodes, credentials and shared resources. Each region also has an
-instance that is configured with its endpoint and root credentials, and that manages its buckets,
-users and access keys.
+instance that is configured with the region's endpoint and root credentials, and that manages
+buckets, users and access keys.
 """
 
 from __future__ import annotations

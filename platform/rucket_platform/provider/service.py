@@ -1,7 +1,7 @@
 """Shared logic for auxiliary services, such as the load balancer and monitoring.
 
-A service runs either in a directory on this machine or on a host. Moving a service replaces it, and
-any other change restarts it in place.
+A service runs either in a directory on this machine or on a host. A move forces a replacement, and
+any other change causes a restart in place.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class Services(Protocol[_Plan_contra, _View_co]):
     """Runs services of a given type. All methods are idempotent."""
 
     def ensure(self, plan: _Plan_contra) -> _View_co:
-        """Start or restart the service unless it is already running as planned."""
+        """Ensure that the service is running as planned, restarting only if necessary."""
 
     def observe(self, plan: _Plan_contra) -> _View_co:
         """Return the current state of the service."""
@@ -55,7 +55,7 @@ class ServicesByPlace(Generic[_Plan, _View]):
         self._here, self._on_hosts = here, on_hosts
 
     def ensure(self, plan: _Plan) -> _View:
-        """Start or restart the service unless it is already running as planned."""
+        """Ensure that the service is running as planned, restarting only if necessary."""
         return self._at(plan).ensure(plan)
 
     def observe(self, plan: _Plan) -> _View:

@@ -7,7 +7,7 @@ from enum import StrEnum
 from typing import TypeAlias
 
 Cell: TypeAlias = str | int | float | None
-"""A value in a table; None for "not measured"."""
+"""A value in a table. None means "not measured"."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,9 +1,9 @@
-"""Makes a stack usable again after an engine was killed in the middle of its work.
+"""Makes a stack usable again after an engine was killed during an operation.
 
-The file backend's lock names the process that holds it. Only a lock whose holder is dead is
-broken. Interrupted operations on Rucket's resources are dropped from the state. They are safe to
-repeat, because each resource adopts what an earlier attempt left. An interrupted creation of any
-other resource, such as an EC2 instance, stays in the state until the operator resolves it.
+The file backend's lock identifies the holding process. Only a lock whose holder is dead is broken.
+Interrupted operations on Rucket's resources are dropped from the state. They are safe to repeat,
+because each resource adopts what an earlier attempt left. An interrupted creation of any other
+resource, such as an EC2 instance, stays in the state until the operator resolves it.
 """
 
 from __future__ import annotations

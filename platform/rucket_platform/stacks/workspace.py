@@ -55,13 +55,13 @@ class Workspace:
     Attributes:
         infra: The Pulumi project.
         state: The directory for all persistent local files.
-        stack: The stack's name, which determines the name of its stack file.
+        stack: The stack's name, which determines the name of the stack file.
         shared_backend_url: The backend URL, as passed to `pulumi login`. None selects a
             directory in `state`.
         shared_passphrase_file: The passphrase for the backend's secrets. None selects a file in
             `state`.
         project: The name of the Pulumi project.
-        organization: The prefix of the stack's name in Pulumi Cloud, with its slash.
+        organization: The prefix of the stack's name in Pulumi Cloud, with a trailing slash.
         file: The stack file, if it is not `Pulumi.<stack>.yaml` in `infra`.
         is_standalone: Whether the project in `infra` is generated for `file`.
         uses_login: Whether Pulumi runs with the user's own backend, login and passphrase.

@@ -53,7 +53,7 @@ class ByImage:
             return planned.ensure(plan)
 
     def observe(self, plan: NodePlan) -> Observation:
-        """Read the node's state without changing it. See `Substrate`."""
+        """Return the node's current state. See `Substrate`."""
         return self._present(plan.directory).observe(plan)
 
     def status(self, directory: Path, endpoint: str) -> tuple[NodeStatus, int | None]:

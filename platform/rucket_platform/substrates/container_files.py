@@ -1,9 +1,9 @@
 """The files that a containerized node has in addition to its `NodeFiles`.
 
-`container.json` (mode 0600) records the node's container. It is first written without an ID, before
-the container is created, so that an interrupted start can be recovered. Secrets are kept in private
-files rather than in the container's configuration, which anyone with access to the engine can
-inspect.
+`container.json` (mode 0600) records the node's container. The record is first written without an
+ID, before the container is created, so that an interrupted start can be recovered. Secrets are kept
+in private files rather than in the container's configuration, which anyone with access to the
+engine can inspect.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 A node has the same directory layout as a local process, and its `rucket.toml` and data directory
 are mounted into the container. The server binds all of the container's addresses, and the engine
-publishes its ports on the planned address. Containers are replaced rather than modified, and the
+publishes the ports on the planned address. Containers are replaced rather than modified, and the
 engine never restarts them.
 
 Nodes that belong to a cluster or replicate use the host network and bind the planned address, so
@@ -79,7 +79,7 @@ class Containers:
             )
 
     def observe(self, plan: NodePlan) -> Observation:
-        """Read the node's state without changing it. See `Substrate`."""
+        """Return the node's current state. See `Substrate`."""
         with _engine() as engine:
             return _observe(engine, plan)
 

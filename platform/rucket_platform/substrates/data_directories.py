@@ -43,7 +43,7 @@ def retire(path: str) -> None:
 
 
 def erase(path: str, keep: Sequence[str]) -> None:
-    """Empty a retired directory, unless one of `keep` lies below it.
+    """Empty a retired directory, unless one of `keep` is inside it.
 
     The directory itself stays, because it may be a mount point.
     """

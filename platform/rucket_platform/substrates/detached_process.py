@@ -38,8 +38,8 @@ class DetachedProcess:
 
     Attributes:
         title: The name of the process in error messages.
-        files: The location of its log and record.
-        arguments: The end of its command line, which must be unique on this machine.
+        files: The location of the log and the process record.
+        arguments: The end of the command line, which must be unique on this machine.
     """
 
     title: str
@@ -64,7 +64,7 @@ class DetachedProcess:
         timeout_s: float,
         stop_timeout_s: float,
     ) -> None:
-        """Start the process and wait until it is ready. Stop it if the wait times out.
+        """Start the process and wait until it is ready. A timeout stops the process.
 
         Args:
             command: The executable and leading arguments, which `arguments` follow.

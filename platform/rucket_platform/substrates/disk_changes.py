@@ -91,7 +91,7 @@ class DiskLayout:
 
 
 def change_disks(plan: NodePlan, disks: NodeDisks, neighbours: Neighbours) -> None:
-    """Move the node's data so that it can run with the planned disks.
+    """Move the node's data to the planned disks.
 
     Raises:
         SubstrateError: The change would put data at risk. The node keeps its data.

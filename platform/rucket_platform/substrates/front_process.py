@@ -1,7 +1,7 @@
 """Runs a deployment's load balancer as a local process.
 
-The load balancer is stateless. Its whole configuration is on its command line and contains no
-secrets. Its directory holds only its log and its process record.
+The load balancer is stateless. The whole configuration is on the command line and contains no
+secrets. The directory holds only the log and the process record.
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ class FrontProcesses:
         self._command = tuple(command)
 
     def ensure(self, plan: FrontPlan) -> tuple[NodeStatus, int | None]:
-        """Start or restart the load balancer unless it is already running as planned.
+        """Ensure that the load balancer is running as planned, restarting only if necessary.
 
         Raises:
             PortInUse: Another process uses the port.

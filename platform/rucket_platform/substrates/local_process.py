@@ -58,7 +58,7 @@ class LocalProcesses:
             return seen
 
     def observe(self, plan: NodePlan) -> Observation:
-        """Read the node's state without changing it. See `Substrate`."""
+        """Return the node's current state. See `Substrate`."""
         files = NodeFiles(plan.directory)
         status, pid = self.status(plan.directory, plan.settings.endpoint)
         config = _config_on_disk(plan, files.read_config())

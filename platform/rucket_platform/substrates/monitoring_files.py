@@ -54,7 +54,7 @@ class MonitoringPlan:
         start_timeout_s: The maximum time for each service to become ready.
         stack: The stack that owns the services.
         host: The host to run on, or None for this machine.
-        deletes_data: Whether removing Prometheus also deletes its recorded metrics.
+        deletes_data: Whether removing Prometheus also deletes the recorded metrics.
         alertmanagers: The URLs that Prometheus sends every alert to.
     """
 
@@ -120,7 +120,7 @@ def view_of(
 
 
 def prometheus(plan: MonitoringPlan, settings: Path, data: Path) -> WatchingProgram:
-    """Configure Prometheus, with its configuration in `settings` and its metrics in `data`."""
+    """Configure Prometheus, with configuration files in `settings` and metrics in `data`."""
     return WatchingProgram(
         "prometheus",
         plan.port,

@@ -1,7 +1,7 @@
 """The interface of a substrate, which is the environment that nodes run in.
 
-A substrate manages processes, containers or hosts, along with their files and ports. It does not
-depend on Pulumi, and its only use of the S3 port is the health check.
+A substrate manages processes, containers or hosts, along with their files and ports. Substrates do
+not depend on Pulumi, and use the S3 port only for health checks.
 """
 
 from __future__ import annotations
@@ -82,7 +82,7 @@ class Substrate(Protocol):
     """Runs nodes. All methods are idempotent and can be retried after an interruption."""
 
     def ensure(self, plan: NodePlan) -> Observation:
-        """Start or restart the node unless it is already running as planned.
+        """Ensure that the node is running as planned, restarting only if necessary.
 
         Raises:
             PortInUse: Another process uses a port that the node needs.
@@ -90,7 +90,7 @@ class Substrate(Protocol):
         """
 
     def observe(self, plan: NodePlan) -> Observation:
-        """Read the node's state without changing it."""
+        """Return the node's current state."""
 
     def status(self, directory: Path, endpoint: str) -> tuple[NodeStatus, int | None]:
         """Return the node's status and process ID, without needing its plan."""

@@ -1,8 +1,8 @@
-"""Rolling restarts: stops one node at a time, and only while its cluster can do without it.
+"""Rolling restarts: stops one node at a time, and only while the cluster can tolerate the outage.
 
 A node of a cluster is stopped in its turn, that is, while it holds the region's lock and
-`ok-to-stop` passes. It keeps the lock until it is ready again or has failed. After a failure the
-check refuses the other nodes, so they keep serving with their old settings.
+`ok-to-stop` passes. The node keeps the lock until it is ready again or has failed. After a failure
+the check refuses the other nodes, so they keep serving with their old settings.
 
 A node that is not running needs no turn. Neither does a node of a cluster in which no node is
 ready, because there is no service to protect and the nodes need each other to become ready.

@@ -12,7 +12,7 @@ class Account:
     """An account and its credentials.
 
     Attributes:
-        canonical_id: The ID that appears in ACLs and owner fields. Empty if it is unknown.
+        canonical_id: The ID that appears in ACLs and owner fields. Empty if unknown.
     """
 
     name: str

@@ -1,4 +1,4 @@
-"""Finds Helm on PATH, or installs it from conda-forge into the user's cache.
+"""Finds Helm on PATH, or installs Helm from conda-forge into the user's cache.
 
 `python -m rucket_platform.tools.helm` installs Helm if necessary and prints its path.
 """

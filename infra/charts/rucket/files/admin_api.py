@@ -93,7 +93,8 @@ class AdminApi:
         """Returns the response of the first serving pod that accepts the request.
 
         Raises:
-            AdminError: no pod accepted it. A transient error takes precedence over a subclass.
+            AdminError: no pod accepted the request. A transient error takes precedence over a
+                subclass.
         """
         errors = []
         for pod in [pod for pod in pods if pod.is_serving]:
@@ -183,7 +184,7 @@ def _unless_behind(behind: Sequence[str], excluded: Sequence[str]) -> Verdict:
 
 
 def _detect_dead_peer(connection: socket.socket) -> None:
-    """A check is silent for a long time. Keepalives end it within a minute if the pod is lost."""
+    """Enables TCP keepalives, which abort a long-running check within a minute of a pod's loss."""
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 10)
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 5)

@@ -25,7 +25,8 @@ class RefusedError(Exception):
 
 @dataclass(frozen=True)
 class Change:
-    """The desired state of the StatefulSet, and the clients that prepare the cluster for it.
+    """The desired state of the StatefulSet, and the clients that prepare the cluster for the
+    change.
 
     Attributes:
         claim_sizes, existing_claim, pod_checksum: see `Workload`.

@@ -1,4 +1,4 @@
-"""Waits for `ok-to-stop` before the first pod of a rolling update. The guard checks the others."""
+"""Waits for `ok-to-stop` before the first pod of a rolling update. The guard checks the rest."""
 
 from __future__ import annotations
 

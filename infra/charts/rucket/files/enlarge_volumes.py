@@ -1,8 +1,8 @@
 """Prepares a change of the volumes, because the claim templates of a StatefulSet are immutable.
 
 The hook enlarges the claims themselves, and deletes the StatefulSet without its pods. Helm then
-creates the StatefulSet with the new templates, and it adopts the pods. No claim is ever deleted or
-made smaller, so a rollback keeps the larger volumes.
+creates the StatefulSet with the new templates, and the new StatefulSet adopts the pods. No claim is
+ever deleted or made smaller, so a rollback keeps the larger volumes.
 """
 
 from __future__ import annotations

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 IN_SYNC = "in-sync"
 DOWN = "down"
-"""The only broken pod of a cluster. No budget covers it, so it does not block its own drain."""
+"""The only broken pod of a cluster. No budget covers such a pod, so a drain can evict it."""
 DOWN_S = 60
 IDLE_POLL_S = 10
 TOLERANCE_S = 15

@@ -1,6 +1,6 @@
 """The guard: a controller that keeps evictions and rolling updates from endangering data.
 
-The guard is stateless and serves no requests. While it is down, the cluster keeps serving, a
+The guard is stateless and serves no requests. While the guard is down, the cluster keeps serving, a
 rolling update pauses, and at most the evictions that were already allowed can take place.
 """
 

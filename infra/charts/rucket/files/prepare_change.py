@@ -1,4 +1,4 @@
-"""The entry point of the Helm hooks. Its arguments name the steps to run.
+"""The entry point of the Helm hooks. The arguments name the steps to run.
 
 Each step compares the desired state with the live StatefulSet. The hooks therefore also work in a
 rollback and under Argo CD, where the templates cannot read the cluster.

@@ -1,7 +1,7 @@
 """The init container of every pod.
 
-It writes the pod's settings. In a cluster, it also adds the node of a new pod to the cluster, and
-opens the pod's readiness gate unless a rolling update is in progress.
+The script writes the pod's settings. In a cluster, it also adds the node of a new pod to the
+cluster, and opens the pod's readiness gate unless a rolling update is in progress.
 
 During an upgrade, a pod of the previous chart can restart with this script. The script must
 therefore work without NAMESPACE, ZONES and GUARDED.

@@ -22,7 +22,7 @@ def log(text: str) -> None:
 
 
 class Warnings:
-    """Reports a warning when it begins or changes."""
+    """Reports new and changed warnings."""
 
     def __init__(self, api: KubernetesApi) -> None:
         self._api = api

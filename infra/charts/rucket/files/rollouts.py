@@ -77,8 +77,8 @@ class Rollouts:
     def _add_volumes(self, workload: Workload, pod: Pod, now: float) -> None:
         """Replaces the lowest pod that lacks a volume.
 
-        Kubernetes cannot add a volume to a pod, and it processes no higher ordinal after that
-        failure. The pods must therefore be replaced in ascending order.
+        Kubernetes cannot add a volume to a pod, and the controller processes no higher ordinal
+        after that failure. The pods must therefore be replaced in ascending order.
         """
         serving = [each for each in workload.pods if each.ordinal < pod.ordinal and each.is_serving]
         is_next = len(serving) == pod.ordinal and not pod.is_terminating
@@ -87,7 +87,8 @@ class Rollouts:
             delete_pod(self._api, pod)
 
     def _replace_stuck_pod(self, workload: Workload, now: float) -> None:
-        """Deletes the next pod of an update if it is broken and Kubernetes does not delete it.
+        """Deletes the next pod of an update if that pod is broken and Kubernetes fails to replace
+        it.
 
         Kubernetes 1.35.0 to 1.35.3 has this fault: kubernetes/kubernetes#137409.
         """

@@ -17,7 +17,7 @@ STATE_LABEL = "rucket/state"
 
 @dataclass(frozen=True)
 class Pod:
-    """A pod of the StatefulSet. Its Rucket node has the same name.
+    """A pod of the StatefulSet. The pod and its Rucket node share a name.
 
     Attributes:
         is_serving: whether the server is ready, regardless of the readiness gate.
@@ -50,7 +50,7 @@ class Workload:
     """The StatefulSet and its pods, in the order of their ordinals.
 
     Attributes:
-        update_revision: the revision that all pods should run. It is empty until Kubernetes has
+        update_revision: the revision that all pods should run. Empty until Kubernetes has
             processed the latest change.
         claim_sizes: the size of each volume claim template, by name.
         existing_claim: the claim that is the data volume in place of a template, if any.

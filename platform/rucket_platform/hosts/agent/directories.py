@@ -18,7 +18,7 @@ _BLOCK_BYTES = 512
 
 
 def prepare(directory: Directory, account: pwd.struct_passwd) -> None:
-    """Create a directory if necessary, and give it to the server's user if it is empty.
+    """Create a directory if necessary. An empty directory is assigned to the server's user.
 
     Raises:
         Refused: A device holds another user's files.

@@ -1,4 +1,4 @@
-"""Operations on the host as a whole: its facts, its network and reboots."""
+"""Operations on the host as a whole: fact gathering, connectivity tests and reboots."""
 
 from __future__ import annotations
 

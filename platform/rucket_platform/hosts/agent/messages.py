@@ -51,9 +51,10 @@ class Directory(TypedDict):
     """A directory that a node writes to.
 
     Attributes:
-        role: The data directory, a further device for blobs, or the target of scheduled backups.
+        role: The data directory, a further device for blobs, or the target of scheduled
+            backups.
         allow_root_disk: Whether the stack file accepts that no disk is mounted there.
-        is_bind_mounted: Whether the unit makes it visible although its parents are hidden.
+        is_bind_mounted: Whether the unit exposes the directory below a hidden parent.
     """
 
     path: str
@@ -261,10 +262,10 @@ class Service(TypedDict):
     """Prometheus, Grafana or the load balancer.
 
     Attributes:
-        programs: Commands, of which the first installed one runs the service.
+        programs: Candidate commands. The first that is installed runs the service.
         home: A directory without which the service counts as not installed.
-        texts: Its configuration files by relative path.
-        health: The URL of its readiness check.
+        texts: The configuration files by relative path.
+        health: The URL of the readiness check.
         digest: Identifies all other fields.
     """
 

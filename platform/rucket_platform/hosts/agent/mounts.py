@@ -2,7 +2,7 @@
 
 Each `apply` records the mount point of every directory. Later deployments compare against that
 record, and so does a script that systemd runs before each start. A directory without a record is
-judged by /etc/fstab, by its contents and by its path.
+judged by /etc/fstab and by its contents and path.
 """
 
 from __future__ import annotations

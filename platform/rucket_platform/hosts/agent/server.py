@@ -1,4 +1,4 @@
-"""The host's own server: the state of its service, its settings and its HTTP port."""
+"""Access to the local server's systemd service, settings and HTTP port."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ def restart(health: str, timeout_s: float) -> None:
     """Restart the service and wait until the server is ready.
 
     Raises:
-        Refused: It did not become ready. The message includes the end of its log.
+        Refused: The server did not become ready. The message includes the end of the log.
     """
     started_s = time.time()
     system.run("systemctl", "reset-failed", layout.SERVICE, may_fail=True)

@@ -23,9 +23,9 @@ _LISTENING = "0A"
 
 @contextlib.contextmanager
 def covering(port: int, service_lines: str, timeout_s: float) -> Iterator[bool]:
-    """Run the standby during the block. Yield whether it listens beside the load balancer.
+    """Run the standby during the block. Yield whether the standby is listening.
 
-    It does not if either release cannot share the port, or if nothing listens there yet.
+    The result is False if either release cannot share the port, or if nothing listens there yet.
     """
     stop()  # an interrupted deployment may have left one
     before = listener_count(port)

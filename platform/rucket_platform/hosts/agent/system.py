@@ -35,7 +35,7 @@ def is_unit_active(unit: str) -> bool:
 
 
 def read(path: Path) -> str | None:
-    """Return the text of a file, or None if it cannot be read."""
+    """Return the text of a file, or None if the file is unreadable."""
     try:
         return path.read_text(encoding="utf-8", errors="replace")
     except OSError:
@@ -43,7 +43,7 @@ def read(path: Path) -> str | None:
 
 
 def digest(path: Path) -> str | None:
-    """Return the SHA-256 of a text file, or None if it cannot be read."""
+    """Return the SHA-256 of a text file, or None if the file is unreadable."""
     text = read(path)
     return None if text is None else hashlib.sha256(text.encode()).hexdigest()
 

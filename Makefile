@@ -208,11 +208,11 @@ chart-files: .venv/installed ## Renew the chart's copies of alerts and dashboard
 
 .PHONY: installed-test
 installed-test: tools ## Install the wheel outside the checkout and deploy from there, to processes and (as root) to hosts
-	@$(PYTEST) tests/installed --timeout 900
+	@$(PYTEST) tests/installed
 
 .PHONY: hosts-test
-hosts-test: tools ## A region on three local machines, by SSH (as root; needs systemd-container and openssh-server, and for two tests haproxy, nginx and libnginx-mod-stream)
-	@$(PYTEST) tests/hosts -m "not long"
+hosts-test: tools ## A region on three local machines, by SSH, and the tests of `installed-test` (as root; needs systemd-container and openssh-server, and for two tests haproxy, nginx and libnginx-mod-stream)
+	@$(PYTEST) tests/hosts tests/installed -m "not long"
 
 .PHONY: hosts-test-all
 hosts-test-all: tools ## The same with the long tests: bad input, faults, a team, hosts without Python (also podman, crun, docker, jq and libfaketime)

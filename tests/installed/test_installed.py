@@ -7,6 +7,7 @@ from contextlib import closing
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
+import pytest
 import yaml
 
 from rucket_platform.hosts.release import release_name
@@ -15,6 +16,8 @@ from tests.deploy.project import REPOSITORY, create_bucket, s3_client
 from tests.hosts.deployment import machines_or_skip
 from tests.server_process import free_ports
 from tests.terminal import Terminal
+
+pytestmark = pytest.mark.timeout(900)  # the first test also installs the wheel
 
 _ONE_WORKER = {"server": {"workers": 1}}
 

@@ -126,7 +126,7 @@ class Absences:
         if node.maintenance_until_ms > now_ms:
             return "maintenance was announced"
         if fill is not None and fill > self._fill_max:
-            return f"the other nodes are {fill:.0%} full and make no more replicas for it"
+            return f"the other nodes are {fill:.0%} full and have stopped rebuilding its replicas"
         return ""
 
     def _is_place_away(self, node: ClusterNode, members: Sequence[ClusterNode]) -> bool:

@@ -58,7 +58,8 @@ def parse_profile(text: str) -> Profile:
     counts = [int(each) if each.isascii() and each.isdecimal() else 0 for each in (data, parity)]
     if not plus or not all(_COUNT_MIN <= count <= _COUNT_MAX for count in counts):
         raise ValueError(
-            f"{text!r} is not DATA+PARITY, each from {_COUNT_MIN} to {_COUNT_MAX}; write 8+4"
+            f"{text!r} is not a valid profile. Use DATA+PARITY with each number from {_COUNT_MIN} "
+            f"to {_COUNT_MAX}, such as 8+4"
         )
     return Profile(*counts)
 
@@ -150,7 +151,9 @@ class Coder:
         offset, size_bytes = self.last_piece(fragment_size_bytes)
         stripe_size_bytes = self.look_at(last_header).stripe_size_bytes
         if self.piece_size_bytes(stripe_size_bytes) != size_bytes:
-            raise CorruptionError("a fragment", f"it ends with a piece of {size_bytes} bytes")
+            raise CorruptionError(
+                "a fragment", f"the last piece has an unexpected size of {size_bytes} bytes"
+            )
         return offset // self.piece_size_bytes(STRIPE_SIZE_BYTES) * STRIPE_SIZE_BYTES + (
             stripe_size_bytes
         )
@@ -169,7 +172,7 @@ class Coder:
         try:
             fields = self._driver.get_metadata(bytes(header[:HEADER_SIZE_BYTES]), 1)
         except ECDriverError as error:
-            raise CorruptionError("a fragment", "it doesn't begin as one") from error
+            raise CorruptionError("a fragment", "the fragment header is invalid") from error
         return Piece(fields["index"], fields["orig_data_size"])
 
     def decode(self, pieces: Sequence[bytes]) -> bytes:
@@ -197,8 +200,8 @@ class Coder:
         return piece
 
     def _unfit(self, pieces: Sequence[bytes]) -> CorruptionError:
-        detail = f"{len(pieces)} pieces don't fit together, or are fewer than needed"
-        return CorruptionError(f"a stripe in fragments {self.profile}", detail)
+        detail = f"the {len(pieces)} pieces are inconsistent or too few"
+        return CorruptionError(f"a stripe with erasure coding profile {self.profile}", detail)
 
 
 coder_for = lru_cache(maxsize=64)(Coder)

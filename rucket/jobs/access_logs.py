@@ -175,7 +175,7 @@ class LogDelivery:
         except (S3Error, EncryptionKeyError) as error:
             self._observer.refused(len(lines))
             _logger.warning(
-                "%d lines of the access log of the bucket %s are dropped: %s",
+                "dropped %d access log lines of bucket %s: %s",
                 len(lines),
                 group.bucket,
                 error,

@@ -134,7 +134,7 @@ class Checkpointing:
         duration_s = clock.monotonic_s() - started_s
         self.observer.taken(checkpoint.position, checkpoint.size_bytes, duration_s, clock.wall_ms())
         _logger.info(
-            "a checkpoint of the index at record %d: %d rows, %d bytes, %.1f s",
+            "wrote a checkpoint of the index at record %d: %d rows, %d bytes, %.1f s",
             checkpoint.position,
             checkpoint.row_count,
             checkpoint.size_bytes,

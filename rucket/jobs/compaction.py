@@ -131,7 +131,9 @@ class PacedCompaction:
         try:
             size_bytes = await self._tasks.run_blocking(self._compactions[self._current].step)
         except FileNotFoundError as error:
-            raise DeviceUnavailableError(f"a device has vanished meanwhile: {error}") from error
+            raise DeviceUnavailableError(
+                f"a device disappeared during compaction: {error}"
+            ) from error
         finally:
             if not size_bytes:
                 self._current = (self._current + 1) % len(self._compactions)

@@ -220,13 +220,14 @@ async def _remove_unnamed(gateway: Gateway, blob_ids: Sequence[BlobId]) -> int:
         await gateway.tasks.sleep(0)
     for blob_id, users in search.users.items():
         _logger.error(
-            "blob %s is used by %s, but not counted: the index is damaged; run rucket verify",
+            "blob %s is used by %s but has no reference count, so the index is damaged. Run "
+            "rucket verify",
             blob_id.hex(),
             ", ".join(map(str, users)),
         )
     if search.missed:
         _logger.error(
-            "%d blobs may be orphans, and are kept, since rows of the index can't be read",
+            "keeping %d possibly orphaned blobs, because some index rows are unreadable",
             len(blob_ids),
         )
         return 0

@@ -86,7 +86,9 @@ class KeyRotation:
             forget_keys: Removes the given keys from the list of keys in use. Blocks.
         """
         names = ", ".join(key_id.hex() for key_id in previous_key_ids)
-        _logger.info("key rotation: data keys under %s get the active master key", names)
+        _logger.info(
+            "key rotation: rewrapping the data keys under %s with the active master key", names
+        )
 
         async def rotate() -> Turn:
             if not self.is_complete:
@@ -95,17 +97,17 @@ class KeyRotation:
                 return Turn(pause_s, self.rewrapped_count - before)
             if self.unreadable_count:
                 _logger.error(
-                    "key rotation: %d rows could not be read, so that %s must stay configured; "
-                    "run rucket verify",
+                    "key rotation: %d rows could not be read, so that %s must stay configured. Run "
+                    "rucket verify",
                     self.unreadable_count,
                     names,
                 )
                 return Turn(math.inf)
             await self._gateway.tasks.run_blocking(forget_keys, previous_key_ids)
             _logger.info(
-                "key rotation: done, %d of %d rows had to change; nothing is encrypted under %s "
-                "any more, which can be taken out of storage.encryption (keep it for older "
-                "backups)",
+                "key rotation: done, %d of %d rows were updated, and nothing is encrypted under "
+                "%s any more. You can remove that key from storage.encryption, but keep a copy "
+                "for older backups",
                 self.rewrapped_count,
                 self.row_count,
                 names,

@@ -305,7 +305,7 @@ class LifecyclePass:
                 except S3Error as error:  # The version is locked or has changed.
                     _logger.debug("lifecycle: %s", error)
                 except CorruptionError as error:  # Damage must not block other objects.
-                    _logger.warning("a lifecycle rule can't be applied: %s", error)
+                    _logger.warning("cannot apply a lifecycle rule: %s", error)
                 except OperatingError as error:
                     failure = error
             if failure is not None:

@@ -150,7 +150,7 @@ class LogFollower:
             self._done = noted or applied
         if noted is None:
             await self._note(self._done)
-            _logger.info("%s: the log is followed from here on", self._name)
+            _logger.info("%s: following the log from the current position", self._name)
         self.behind_count = max(0, applied.sequence_number - self._done.sequence_number)
         if self._records is None and applied.sequence_number != self._done.sequence_number:
             try:
@@ -200,7 +200,7 @@ class LogFollower:
         try:
             position = await run_blocking(cursors.load, self._name)
         except CorruptionError as error:
-            _logger.error("%s: %s goes on with the oldest record of the log", error, self._name)  # noqa: TRY400
+            _logger.error("%s: %s continues with the oldest record of the log", error, self._name)  # noqa: TRY400
             position = 0
         if position is None:
             return

@@ -247,7 +247,9 @@ class Refitting:
         self._pause_s = min(2 * self._pause_s, LOOK_S_MAX)
         self._has_changed = self._has_skipped = False
         if count:
-            _logger.info("%d blobs with too many fragments for the nodes are rewritten", count)
+            _logger.info(
+                "re-encoding %d blobs that have too many fragments for the current nodes", count
+            )
         if count or self._is_widening:
             self._places = self._find_places()
 
@@ -327,7 +329,7 @@ class Refitting:
         try:
             moved = await self._copy(place)
         except FileNotFoundError as error:
-            _logger.info("blob %s can't be rewritten: %s", place.extent.blob_id.hex(), error)
+            _logger.info("cannot re-encode blob %s: %s", place.extent.blob_id.hex(), error)
             return
         except CorruptionError as error:
             _logger.error(  # noqa: TRY400 -- the message says it all
@@ -370,7 +372,7 @@ class Refitting:
         while not await tasks.run_blocking(self._fit.is_as_safe, blob_id, other_id):
             if clock.monotonic_s() >= deadline_s:
                 raise DeviceUnavailableError(
-                    f"too few nodes have taken the blob that replaces {other_id.hex()}"
+                    f"too few nodes stored the blob that replaces {other_id.hex()}"
                 )
             await tasks.sleep(_SPREAD_LOOK_S)
 

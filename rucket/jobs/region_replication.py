@@ -227,17 +227,18 @@ class RegionStream:
         greeting = await self._tasks.run_blocking(self._ports.other.greet, own_name)
         if greeting.protocol_version != PROTOCOL_VERSION:
             raise RegionRefusesError(
-                f"region {name} speaks version {greeting.protocol_version} of the protocol between "
-                f"regions, this one {PROTOCOL_VERSION}: bring both to the same release"
+                f"region {name} uses version {greeting.protocol_version} of the inter-region "
+                f"protocol, but this region uses version {PROTOCOL_VERSION}. Run the same release "
+                "in both regions"
             )
         if greeting.region != name:
             raise RegionRefusesError(
-                f"the server at the address of region {name} belongs to region {greeting.region}: "
-                "correct geo.regions"
+                f"the server at the address of region {name} belongs to region {greeting.region}. "
+                "Correct geo.regions"
             )
         if not greeting.joined_as:
             raise RegionRefusesError(
-                f"region {name} has data of its own and hasn't joined: run rucket geo join there"
+                f"region {name} has its own data and has not joined. Run rucket geo join there"
             )
         self._greeted_at_s = self._clock.monotonic_s()
         self.replicated = greeting.replicated
@@ -393,19 +394,23 @@ class RegionStream:
         try:
             found = await self._tasks.run_blocking(self._next_news, self._position)
         except LogPositionLostError:
-            await self._fill("the log doesn't reach back to its position")
+            await self._fill("the log no longer reaches back to the region's position")
             return 0.0
         if found.has_records:
             await self._tell(found.changes, self._uploads, found.before)
             self._position = found.position
             self._has_moved |= found.is_worth_noting
             if found.needs_filling:
-                await self._fill("a bucket has another name now")
+                await self._fill("a bucket was renamed")
         has_compared = self._filling is not None and await self._compare(self._filling)
         self._go_back_for_missed()
         state = "following" if self._filling is None else "filling"
         missed_count = self._ports.outgoing.missed_count
-        reason = f"{missed_count} versions can't be read here; see the log" if missed_count else ""
+        reason = (
+            f"{missed_count} versions are unreadable in this region. See the server log"
+            if missed_count
+            else ""
+        )
         self._enter(StreamState(state, reason, self._ahead_ms))
         if found.changes or has_compared or not found.has_records:
             await self._note(is_pressing=not found.has_records and not has_compared)
@@ -547,7 +552,9 @@ class RegionStream:
         if Result.AHEAD in answer.results:
             raise _AheadError(answer.ahead_ms)
         if Result.NOT_NOW in answer.results:
-            raise RegionRefusesError(f"region {self._ports.other.name} isn't ready for a bucket")
+            raise RegionRefusesError(
+                f"region {self._ports.other.name} is not ready to receive a bucket"
+            )
         return [place for place, each in enumerate(answer.results) if each is Result.WANTED]
 
 

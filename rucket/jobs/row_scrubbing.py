@@ -89,7 +89,8 @@ class _RowsStep:
         self.portion.cost_bytes += _row_count(there) * ROW_COST_BYTES // 8
         if there != counted:
             detail = (
-                f"bucket {bucket_id} is counted as {_counts(counted)}, but has {_counts(there)}"
+                f"the counters of bucket {bucket_id} show {_counts(counted)}, but the bucket has "
+                f"{_counts(there)}"
             )
             self.found(FindingKind.COUNTER, detail)
 
@@ -105,7 +106,7 @@ class _RowsStep:
         reader.close()
         if size_bytes < extent.offset + extent.size_bytes:
             needed = extent.offset + extent.size_bytes
-            detail = f"it has {size_bytes} bytes, an object needs {needed}"
+            detail = f"the blob has {size_bytes} bytes, but an object needs {needed}"
             self.found(FindingKind.REFERENCE, detail, blob_id)
 
 

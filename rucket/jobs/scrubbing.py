@@ -63,13 +63,13 @@ _MS_PER_S: Final = 1000
 _ROWS_SHARE: Final = 0.2
 _BLOB_PREFIX_SIZE_BYTES: Final = 4
 _ADVICE: Final = (
-    "This node has no other copy: upload the object again, or restore it from a backup. Blocks of "
-    "the file whose checks fit are still good: rucket inspect blob FILE shows which. Renamed back "
-    "to where it was, they can be read by range."
+    "This node has no other replica. Upload the object again, or restore it from a backup. "
+    "Blocks with valid checksums are still intact, and rucket inspect blob FILE lists them. If "
+    "you move the file back to its original path, you can read those blocks with range requests."
 )
 _ADVICE_WITH_OTHERS: Final = (
-    "This node gets another replica or fragment from the other nodes. Keep this file until rucket "
-    "cluster list-nodes shows nothing missing."
+    "This node will fetch a new replica or fragment from the other nodes. Keep this file until "
+    "rucket cluster list-nodes shows nothing missing."
 )
 
 _logger = logging.getLogger(__name__)
@@ -272,7 +272,7 @@ class Scrubber:
         try:
             cursor = self._ports.cursors.load()
         except CorruptionError as error:
-            _logger.warning("the scrubber begins a new cycle: %s", error)
+            _logger.warning("the scrubber is starting a new cycle: %s", error)
             cursor = None
         repair = self._ports.index_repair
         if cursor is not None and repair is not None and repair.awaits_check:
@@ -306,14 +306,14 @@ class Scrubber:
         level = logging.ERROR if cursor.error_count else logging.INFO
         _logger.log(
             level,
-            "a scrub cycle is complete: %d damages found, %.0f s",
+            "a scrub cycle is complete: %d problems found in %.0f s",
             cursor.error_count,
             duration_s,
         )
         if duration_s > self._pace.cycle_s:
             _logger.warning(
-                "a scrub cycle took longer than storage.scrub.cycle_days: "
-                "raise storage.scrub.max_bytes_per_s"
+                "a scrub cycle took longer than storage.scrub.cycle_days. Increase "
+                "storage.scrub.max_bytes_per_s"
             )
 
     def _tell_progress(self, cursor: ScrubCursor) -> None:
@@ -348,10 +348,10 @@ class Scrubber:
         if finding.blob_id is None:
             if self._ports.index_repair is not None:
                 return self._ports.index_repair.report_damage()
-            return "the index can be built again from the log: rucket verify says more"
+            return "the index can be rebuilt from the log. Run rucket verify for details"
         if finding.kind is FindingKind.BLOB_MISSING:
             is_held = self._ports.quarantine.holds(finding.blob_id)
-            return "it is in quarantine" if is_held else ""
+            return "the file was quarantined" if is_held else ""
         if finding.kind is not FindingKind.BLOB_CORRUPT:
             return ""
         has_others = self._ports.replace is not None
@@ -361,9 +361,9 @@ class Scrubber:
         try:
             place = self._ports.quarantine.isolate(finding.blob_id, report)
         except FileNotFoundError:
-            return "it was deleted meanwhile"
+            return "the blob has since been deleted"
         except (DeviceError, StorageFullError) as error:
-            return f"it could not be moved into quarantine: {error}"
+            return f"the file could not be quarantined: {error}"
         if self._ports.replace is not None:
             self._ports.replace(finding.blob_id)
         return f"moved to {place}"

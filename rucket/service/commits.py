@@ -39,7 +39,7 @@ def committed_or_conflicted(outcome: Record) -> Committed | Conflicted:
         case Rejected():
             raise s3_error_by_code(outcome.code)(outcome.message, **outcome.details)
         case _:
-            raise TypeError(f"{type(outcome).__name__} is no outcome")
+            raise TypeError(f"{type(outcome).__name__} is not an outcome")
 
 
 def committed(outcome: Record) -> Committed:

@@ -77,7 +77,8 @@ async def publish_floor(
         await gateway.tasks.run_blocking(lease.publish, floor_hlc)
     except OperatingError as error:
         _logger.warning(
-            "this process can't publish its read floor, so deleted blobs wait: %s; trying again",
+            "this process cannot publish its garbage collection watermark, which delays the "
+            "removal of deleted blobs: %s. Retrying",
             error,
         )
 

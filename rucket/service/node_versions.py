@@ -19,6 +19,7 @@ def require_version(snapshot: Snapshot, version: int) -> None:
     """
     if cluster_version(snapshot) < version:
         raise InvalidRequest(
-            "This waits until the upgrade is finished: until all nodes run this release, and, with "
-            "storage.finish_upgrades set to manual, until rucket cluster finish-upgrade."
+            "This operation is unavailable until the upgrade is finished. Upgrade all nodes to "
+            "this release. If storage.finish_upgrades is set to manual, also run rucket cluster "
+            "finish-upgrade."
         )

@@ -141,7 +141,9 @@ def _inline_bytes(inline: bytes, span: ByteSpan, opener: ContentOpener | None) -
     if opener is not None:
         return opener.open_inline(inline, span)
     if len(inline) < span.end:
-        raise CorruptionError("an inline body", f"{span.end} bytes wanted, {len(inline)} there")
+        raise CorruptionError(
+            "an inline body", f"{span.end} bytes are needed, but only {len(inline)} are present"
+        )
     return inline[span.offset : span.end]
 
 
@@ -152,7 +154,7 @@ def _spans_to_read(
         return opener.blob_spans(content, span)
     spans = blob_spans(content, span)
     if sum(part.size_bytes for part in spans) != span.size_bytes:
-        raise CorruptionError("the extents of an object", f"they don't cover {span}")
+        raise CorruptionError("the extents of an object", f"the extents do not cover {span}")
     return spans
 
 
@@ -241,7 +243,9 @@ class ContentStream:
         try:
             piece = await self._take()
         except FileNotFoundError as error:
-            raise CorruptionError("an object", f"a blob of it is missing: {error}") from error
+            raise CorruptionError(
+                "an object", f"a blob of the object is missing: {error}"
+            ) from error
         self._read_ahead()
         return piece
 
@@ -367,7 +371,10 @@ class _BlobCursor:
         if self._reader is None:
             self._reader = self._blobs.open(span.blob_id)
             if self._reader.size_bytes < span.offset + span.size_bytes:
-                detail = f"{self._reader.size_bytes} bytes are fewer than {span} needs"
+                detail = (
+                    f"the blob has only {self._reader.size_bytes} bytes, which is too short for "
+                    f"{span}"
+                )
                 raise CorruptionError(f"blob {span.blob_id.hex()}", detail)
         return self._reader
 

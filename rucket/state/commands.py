@@ -699,7 +699,7 @@ def decode_command(payload: bytes | memoryview) -> Command:
         MalformedCommandError: The payload is not a valid command.
     """
     if not payload:
-        raise MalformedCommandError("an empty payload is no command")
+        raise MalformedCommandError("an empty payload is not a valid command")
     decode = _decoders.get(payload[0])
     if decode is None:
         raise unknown_format("a command", payload[0], _decoders)

@@ -143,7 +143,7 @@ def decode_outcome_row(key: bytes, value: bytes) -> OutcomeRow:
         CorruptionError: The row is not a valid outcome row.
     """
     if len(key) != _KEY.size or len(value) < _OUTCOME_OFFSET:
-        raise CorruptionError("a row of Outcome", "it has another size")
+        raise CorruptionError("a row of Outcome", "the row has an unexpected size")
     if value[:1] != _PREFIX:
         raise unknown_format("a row of Outcome", value[0], [OUTCOME_ROW_FORMAT_VERSION])
     try:
@@ -175,7 +175,7 @@ def decode_idle_row(key: bytes, value: bytes) -> int:
         CorruptionError: The row is invalid.
     """
     if len(key) != len(_IDLE) + _KEY.size or not key.startswith(_IDLE) or not value:
-        raise CorruptionError("a row of Outcome", "it isn't what was written")
+        raise CorruptionError("a row of Outcome", "the content is invalid")
     if value[:1] != _PREFIX:
         raise unknown_format("a row of Outcome", value[0], [OUTCOME_ROW_FORMAT_VERSION])
     sequence_number: int = _KEY.unpack_from(key, len(_IDLE))[0]
@@ -196,7 +196,9 @@ def idle_between(snapshot: Snapshot, first: int, last: int) -> frozenset[int]:
     """
     applied, _ = applied_position(snapshot)
     if first < first_kept(applied, IDLE_COUNT_MIN) or last > applied:
-        raise ValueError(f"what became of records {first} to {last} isn't known at {applied}")
+        raise ValueError(
+            f"the outcomes of records {first} to {last} are not known at record {applied}"
+        )
     start, stop = idle_row(first)[0], idle_row(last)[0] + b"\0"
     rows = snapshot.scan(Table.OUTCOMES, start, stop, last - first + 1)
     return frozenset(decode_idle_row(*row) for row in rows)

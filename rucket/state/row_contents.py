@@ -87,7 +87,7 @@ def decode_row(table: Table, key: bytes, value: bytes, attachment: bytes = b"") 
         if table in WITH_ATTACHMENT:
             return DecodedRow(row.key, row.value, rows.CONTENT.decode(attachment))
     except (ValueError, struct.error, msgspec.DecodeError) as error:
-        detail = f"the row with key {key!r} can't be read: {error}"
+        detail = f"the row with key {key!r} is unreadable: {error}"
         raise CorruptRowError(table.name, key, detail) from error
     return row
 
@@ -102,7 +102,7 @@ def read_whole_row(snapshot: Snapshot, table: Table, key: bytes, value: bytes) -
         return decode_row(table, key, value)
     whole = snapshot.get_with_attachment(table, key)
     if whole is None:
-        detail = f"the row with key {key!r} was listed, but can't be found"
+        detail = f"the row with key {key!r} was listed, but a lookup does not find it"
         raise CorruptRowError(table.name, key, detail)
     return decode_row(table, key, *whole)
 
@@ -234,7 +234,7 @@ def _register(key: bytes, value: bytes) -> DecodedRow:
 def _entity(key: bytes, value: bytes) -> DecodedRow:
     entity = ENTITY.decode(value)
     if entity.key != key_of_entity_row(key):
-        raise ValueError("it holds an entity with a different key")
+        raise ValueError("the row holds an entity with a different key")
     decode_value(entity.key, entity.value)
     kind = KINDS[entity.key.kind]
     parts = zip(kind.key_parts, (entity.key.owner, entity.key.name), strict=False)
@@ -293,17 +293,17 @@ def _bucket_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
     assert isinstance(bucket, BucketInfo)
     problems = []
     if bucket.name != row.key["name"]:
-        problems.append(f"its row says {bucket.name!r}")
+        problems.append(f"the row contains the name {bucket.name!r}")
     try:
         if rows.next_bucket_id(snapshot) <= bucket.bucket_id:
-            problems.append("its id will be given to another bucket")
+            problems.append("the bucket's ID would be assigned again to another bucket")
     except CorruptionError as error:
         problems.append(error.detail)
     owner_key = rows.owner_prefix(bucket.owner_id) + bucket.name.encode()
     if snapshot.get(Table.BUCKETS_BY_OWNER, owner_key) is None:
-        problems.append("it isn't among the buckets of its owner")
+        problems.append("the bucket is missing from its owner's bucket list")
     if rows.find_statistics(snapshot, bucket.bucket_id) is None:
-        problems.append("its counters are missing")
+        problems.append("the bucket's counters are missing")
     return problems
 
 
@@ -314,17 +314,17 @@ def _outcome_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
     except CorruptionError as error:
         return [error.detail]
     if position < sequence_number:
-        return [f"the position says that only {position} records are shown"]
+        return [f"the index has applied only {position} records"]
     count_min = OUTCOME_COUNT_MIN if isinstance(row.value, dict) else IDLE_COUNT_MIN
     if sequence_number < first_kept(position, count_min):
-        return ["it is older than what is kept"]
+        return ["the outcome is older than the retention window"]
     return []
 
 
 def _owned_bucket_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
     bucket = rows.find_bucket(snapshot, str(row.key["name"]))
     is_owner = bucket is not None and bucket.owner_id == row.key["owner_id"]
-    return [] if is_owner else ["it names a bucket that isn't there"]
+    return [] if is_owner else ["the row refers to a bucket that does not exist"]
 
 
 def _unreferenced(snapshot: Snapshot, row: DecodedRow) -> list[str]:
@@ -349,7 +349,9 @@ def _content_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
     except (CorruptionError, UnknownFormatError) as error:
         return [*problems, str(error)]
     if expected is not None and size_bytes != expected:
-        problems.append(f"it has {described.size_bytes} bytes, its content {size_bytes}")
+        problems.append(
+            f"the recorded size is {described.size_bytes} bytes, but the content has {size_bytes}"
+        )
     return problems
 
 
@@ -359,11 +361,11 @@ def _version_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
     bucket_id, key = int(row.key["bucket_id"]), str(row.key["key"])
     problems = _content_problems(snapshot, row)
     if (metadata.hlc, metadata.version_id) != (row.key["hlc"], row.key["version_id"]):
-        problems.append("it lies where another version belongs")
+        problems.append("the version is stored under the key of another version")
     if metadata.is_null_version:
         found = rows.find_null_version(snapshot, bucket_id, key)
         if found != VersionName(metadata.hlc, metadata.version_id):
-            problems.append("it can't be found as the null version of its key")
+            problems.append("the version cannot be found as the null version of its key")
     return problems
 
 
@@ -372,7 +374,7 @@ def _null_version_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
     assert isinstance(name, VersionName)
     row_key = rows.version_row_key(int(row.key["bucket_id"]), str(row.key["key"]), name)
     is_there = snapshot.get(Table.OBJECT_VERSIONS, row_key) is not None
-    return [] if is_there else ["it names a version that isn't there"]
+    return [] if is_there else ["the row refers to a version that does not exist"]
 
 
 def _content_size_bytes(described: ObjectMetadata | Part) -> int | None:
@@ -392,7 +394,7 @@ def _content_size_bytes(described: ObjectMetadata | Part) -> int | None:
 def _without_statistics(snapshot: Snapshot, row: DecodedRow) -> list[str]:
     bucket_id = int(row.key["bucket_id"])
     found = rows.find_statistics(snapshot, bucket_id)
-    return [] if found is not None else [f"there are no counters of its bucket {bucket_id}"]
+    return [] if found is not None else [f"the counters of bucket {bucket_id} are missing"]
 
 
 def _upload_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
@@ -411,7 +413,7 @@ def _user_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
     if user.account_id:
         attributes.append(("account_id", user.account_id))
     return [
-        f"the row for its {attribute} is missing"
+        f"the lookup row for the user's {attribute} is missing"
         for attribute, value in attributes
         if rows.find_user_name(snapshot, attribute, value) != user.name
     ] + user_row_problems(snapshot, user)
@@ -429,21 +431,21 @@ def _access_key_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
     assert isinstance(access_key, AccessKey)
     problems = []
     if rows.find_user(snapshot, access_key.user_name) is None:
-        problems.append("its user isn't there")
+        problems.append("the access key's user does not exist")
     attribute = rows.access_key_attribute(access_key.user_name, access_key.access_key_id)
     if snapshot.get(Table.USER_ATTRIBUTES, attribute) is None:
-        problems.append("it isn't among the access keys of its user")
+        problems.append("the access key is missing from its user's key list")
     return problems
 
 
 def _attribute_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
     problems = []
     if rows.find_user(snapshot, str(row.value)) is None:
-        problems.append("it names a user who isn't there")
+        problems.append("the row refers to a user who does not exist")
     if row.key["attribute"] == _ACCESS_KEY:
         access_key = rows.find_access_key(snapshot, str(row.key["value"]))
         if access_key is None or access_key.user_name != row.key["user_name"]:
-            problems.append("it names an access key that isn't there")
+            problems.append("the row refers to an access key that does not exist")
     return problems
 
 
@@ -453,8 +455,8 @@ def _blob_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
     count = rows.reference_count(snapshot, blob_id)
     is_garbage = snapshot.get(Table.GARBAGE, blob_id) is not None
     if is_garbage and count:
-        return ["it is named by rows and garbage as well"]
-    return [] if is_garbage or count else ["no row names it, but it isn't garbage"]
+        return ["the blob is both referenced and marked as garbage"]
+    return [] if is_garbage or count else ["the blob is neither referenced nor marked as garbage"]
 
 
 _RELATIONS: dict[Table, Callable[[Snapshot, DecodedRow], list[str]]] = {

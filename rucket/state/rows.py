@@ -144,7 +144,7 @@ class Codec(Generic[T]):
 
     def _decode_earlier(self, value: bytes) -> T:
         if not value:
-            raise CorruptionError(self._what, "it is empty")
+            raise CorruptionError(self._what, "the row is empty")
         decode = self._earlier.get(value[0])
         if decode is None:
             raise unknown_format(self._what, value[0], [*self._earlier, self._format_version])
@@ -469,7 +469,9 @@ def applied_position(snapshot: Snapshot) -> tuple[int, int]:
     value = snapshot.get(Table.META, APPLIED)
     if value is None:
         if snapshot.scan(Table.OUTCOMES, b"", None, 1):
-            raise CorruptionError("the index", "there are outcomes, but its position is missing")
+            raise CorruptionError(
+                "the index", "outcomes exist, but the applied position is missing"
+            )
         return 0, 0
     sequence_number, hlc = _APPLIED_VALUE.unpack(value)
     return sequence_number, hlc
@@ -491,7 +493,7 @@ def next_bucket_id(snapshot: Snapshot) -> int:
     if value is not None:
         return int(_U64.unpack(value)[0])
     if snapshot.scan(Table.BUCKETS, b"", None, 1):
-        raise CorruptionError("the index", "there are buckets, but the next bucket id is missing")
+        raise CorruptionError("the index", "buckets exist, but the next bucket ID is missing")
     return 1
 
 

@@ -77,6 +77,6 @@ async def flush_if_there_is_room(store: FlushedStore, *, is_told: bool = False) 
         await store.flush()
     except StorageFullError as error:
         if not is_told:
-            _logger.warning("the index couldn't be flushed: %s", error)
+            _logger.warning("cannot flush the index: %s", error)
         return False
     return True

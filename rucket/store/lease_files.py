@@ -153,8 +153,8 @@ class LeaseFiles:
         if not seen.is_reported:
             seen.is_reported = True
             _logger.error(
-                "process %s runs, but has been silent for %.0f s: blobs that its clients read may "
-                "be removed from now on",
+                "process %s is running but has been unresponsive for %.0f s. Blobs that its "
+                "clients are reading may now be removed",
                 name,
                 self._silence_s_max,
             )

@@ -113,7 +113,8 @@ class LogNeededByCursors:
             position = self._cursors.load(name)
         except (CorruptionError, UnknownFormatError) as error:
             _logger.error(  # noqa: TRY400
-                "the log keeps as much as it may, since a consumer's position is damaged: %s",
+                "a consumer's log position is damaged, so the log is retained up to its size "
+                "limit: %s",
                 error,
             )
             return 1

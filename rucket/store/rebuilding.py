@@ -68,7 +68,7 @@ def load_checkpoint(
     with index.snapshot() as snapshot:
         shown = applied_position(snapshot)
     if shown != (checkpoint.position, checkpoint.hlc):
-        raise CorruptionError(checkpoint.path, f"its rows show record {shown[0]}")
+        raise CorruptionError(checkpoint.path, f"the rows were written at record {shown[0]}")
 
 
 def put_rows(transaction: Transaction, rows: Iterable[TableRow]) -> None:
@@ -114,8 +114,8 @@ class CheckpointSource:
         if log.first_sequence_number > 1:
             raise CorruptionError(
                 "the log",
-                f"it begins with record {log.first_sequence_number}, and no checkpoint shows what "
-                "came before: restore a backup",
+                f"the log starts at record {log.first_sequence_number}, and no checkpoint covers "
+                "the earlier records. Restore a backup",
             )
         clear_rows(transaction)
 

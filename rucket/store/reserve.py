@@ -127,12 +127,12 @@ class Reserve:
             self.has_room = True  # The next write will hit the error and report it.
         if had_room and not self.has_room:
             _logger.error(
-                "the disk of %s is full: writes are answered 503 until it has room again. Reads, "
-                "deletions, aborted uploads and lifecycle rules go on",
+                "the disk of %s is full: writes are answered 503 until space is freed. Reads, "
+                "deletions, upload aborts and lifecycle rules continue",
                 self._directory,
             )
         elif not had_room and self.has_room:
-            _logger.warning("the disk of %s has room again", self._directory)
+            _logger.warning("the disk of %s has free space again", self._directory)
 
     def _look(self) -> bool:
         free_bytes = self._disk.free_bytes(self._directory)
@@ -167,7 +167,7 @@ class Reserve:
             return False
         self.has_room = False
         _logger.error(
-            "the disk of %s has no room left: its reserve is used, only for removals",
+            "the disk of %s has no room left: its reserve is used, for deletions only",
             self._directory,
         )
         return True

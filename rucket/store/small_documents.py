@@ -71,10 +71,10 @@ class DocumentFormat(Generic[T]):
                 raise unknown_format(name, format_version, [self.format_version])
             content = document[self.content_name]
             if document["check"] != _check(content):
-                raise CorruptionError(name, "its check doesn't fit")
+                raise CorruptionError(name, "checksum mismatch")
             return self.of_json(content)
         except (ValueError, KeyError, TypeError, RecursionError) as error:
-            raise CorruptionError(name, "it isn't what was written") from error
+            raise CorruptionError(name, "the content is invalid") from error
 
     def read(self, disk: Disk, path: str) -> T:
         """Reads and decodes a document file. Blocks.

@@ -152,7 +152,7 @@ class Store:
             self._apply_with_reserve(batch)
         if self.applied_sequence_number != self._log.last_sequence_number():
             raise CorruptionError(
-                "the log", f"it can be read up to record {self.applied_sequence_number} only"
+                "the log", f"the log is readable only up to record {self.applied_sequence_number}"
             )
         return self.applied_sequence_number - applied
 
@@ -160,8 +160,8 @@ class Store:
         """Reloads the index from a checkpoint and returns the new applied position."""
         extent = LogExtent(self._log.first_sequence_number(), self._log.last_sequence_number())
         _logger.error(
-            "LOST: records %d to %d were acknowledged, but not yet synced (storage.sync.metadata) "
-            "when the power went; the index is built again without them",
+            "LOST: records %d to %d were acknowledged but not yet synced (storage.sync.metadata) "
+            "when the power failed. The index is being rebuilt without them",
             extent.last_sequence_number + 1,
             applied,
         )
@@ -177,22 +177,26 @@ class Store:
         first, last = self._log.first_sequence_number(), self._log.last_sequence_number()
         known = max(applied, acknowledged)
         if known > last:
-            holds = f"ends with record {last}" if last >= first else "holds no record"
-            shows = f"the index shows record {applied}"
-            repair = "rucket repair accept-index begins a new log behind what the index shows"
+            holds = f"ends with record {last}" if last >= first else "contains no records"
+            shows = f"the index has applied record {applied}"
+            repair = (
+                "run rucket repair accept-index to start a new log after the last record of the "
+                "index"
+            )
             if applied < known:
                 shows = f"record {acknowledged} was acknowledged, and {shows}"
                 repair = "restore a backup, or see rucket rebuild-index --help"
             raise CorruptionError(
                 "the log",
-                f"it {holds}, but {shows}: acknowledged records are lost. Nothing was changed. If "
-                f"segments were moved, put them back into wal/ and start again; otherwise {repair}",
+                f"the log {holds}, but {shows}, so acknowledged records are lost. Nothing was "
+                "changed. If segments were moved, put them back into wal/ and restart. "
+                f"Otherwise, {repair}",
             )
         if applied + 1 < first:
             raise CorruptionError(
                 "the index",
-                f"it shows record {applied}, but the log begins with record {first}: "
-                "rucket rebuild-index builds it again from a checkpoint and the log",
+                f"the index has applied record {applied}, but the log starts at record {first}. "
+                "Run rucket rebuild-index to rebuild the index from a checkpoint and the log",
             )
 
     async def run(self) -> None:
@@ -225,7 +229,7 @@ class Store:
         """
         await self._log.read_barrier()
         if self._unapplied:
-            raise StorageFullError("no room left for the index: free or add space")
+            raise StorageFullError("no space left for the index. Free up or add disk space")
 
     async def commit(self, command: Record) -> Record:
         """See `Commits.commit`."""
@@ -272,16 +276,20 @@ class Store:
         if first_sent_at is not None and first_sent_at + 1 < self._recent.first_kept:
             done(
                 CommitUnknownError(
-                    f"it was sent when the log held {first_sent_at} records; what became of those "
-                    f"before record {self._recent.first_kept} is no longer known"
+                    f"the command was sent when the log had {first_sent_at} records, but the "
+                    f"outcomes before record {self._recent.first_kept} are no longer known"
                 )
             )
             return
         if self._unapplied:
-            done(StorageFullError("no room left for the index: free or add space"))
+            done(StorageFullError("no space left for the index. Free up or add disk space"))
             return
         if self._reserve is not None and not self._reserve.has_room and stores(command):
-            done(StorageFullError("the remaining room is reserved for removals: free or add space"))
+            done(
+                StorageFullError(
+                    "the remaining space is reserved for deletions. Free up or add disk space"
+                )
+            )
             return
         self._waiting[commit_id] = [done]
         try:
@@ -467,4 +475,6 @@ async def _tell(awaited: Awaitable[None], done: Callable[[OperatingError | None]
 
 
 def _not_applied_yet() -> CommitUnknownError:
-    return CommitUnknownError("the command is in the log, but the index has no room for it")
+    return CommitUnknownError(
+        "the command is in the log, but there is no disk space to apply it to the index"
+    )

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 _PATIENCE_S = 60.0
 _PAUSE_S = 0.02
-_BEGUN = "events: the log is followed from here on"
+_BEGUN = "events: following the log from the current position"
 
 
 class _Receiver(ThreadingHTTPServer):

@@ -31,7 +31,7 @@ REPLICA: Final = -1
 
 @dataclass(slots=True)
 class Census:
-    """What the nodes hold of one blob.
+    """The replicas or fragments of a blob that each node holds.
 
     Attributes:
         numbers: the fragment number, or `REPLICA`, of each node that holds a readable file.

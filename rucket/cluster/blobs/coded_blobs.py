@@ -220,15 +220,13 @@ class Fragments:
         self._others.append(member)
 
     def _too_few(self, found_count: int, silent: Sequence[str]) -> Exception:
-        needed = (
-            f"{found_count} of {self._coder.profile.data_count} readable fragments that it needs"
-        )
+        needed = f"{found_count} of {self._coder.profile.data_count} required fragments"
         if silent:
             return DeviceUnavailableError(
-                f"blob {self._blob_id.hex()} has only {needed}; {', '.join(silent)}, which may "
-                "have others, can't be reached"
+                f"blob {self._blob_id.hex()} has only {needed}. More fragments may be on "
+                f"{', '.join(silent)}, which cannot be reached"
             )
-        return CorruptionError(f"blob {self._blob_id.hex()}", f"only {needed} are there")
+        return CorruptionError(f"blob {self._blob_id.hex()}", f"only {needed} are readable")
 
     def close(self) -> None:
         """Closes the local fragment."""
@@ -279,8 +277,8 @@ def _find_elsewhere(
         return Fragments(blob_id, coder, None, fragment_size_bytes, others), size_bytes
     if silent:
         raise DeviceUnavailableError(
-            f"no fragment of blob {blob_id.hex()} can be found; {', '.join(silent)}, which may "
-            "have one, can't be reached"
+            f"no fragment of blob {blob_id.hex()} was found. Fragments may be on "
+            f"{', '.join(silent)}, which cannot be reached"
         ) from trouble
     raise trouble
 
@@ -306,8 +304,8 @@ class _CodedReader:
         """See `BlobReader.read`."""
         end = offset + size_bytes
         if end > self.size_bytes:
-            detail = f"{end} bytes wanted, {self.size_bytes} there"
-            raise CorruptionError("a blob in fragments", detail)
+            detail = f"{end} bytes are needed, but only {self.size_bytes} are present"
+            raise CorruptionError("an erasure-coded blob", detail)
         parts = []
         while offset < end:
             number, start = divmod(offset, STRIPE_SIZE_BYTES)

@@ -42,8 +42,8 @@ def open_copy(others: list[Member], blob_id: BlobId, trouble: Exception) -> Blob
             return _RemoteReader(member, blob_id, size_bytes)
     if silent:
         raise DeviceUnavailableError(
-            f"blob {blob_id.hex()} can't be read here ({trouble}), and {', '.join(silent)}, which "
-            "may have it, can't be reached"
+            f"blob {blob_id.hex()} is unreadable on this node ({trouble}). A replica may be on "
+            f"{', '.join(silent)}, which cannot be reached"
         ) from trouble
     raise trouble
 
@@ -97,7 +97,9 @@ class _RemoteReader:
     def read(self, offset: int, size_bytes: int) -> bytes:
         """See `BlobReader.read`."""
         if offset + size_bytes > self.size_bytes:
-            detail = f"{offset + size_bytes} bytes wanted, {self.size_bytes} there"
+            detail = (
+                f"{offset + size_bytes} bytes are needed, but only {self.size_bytes} are present"
+            )
             raise CorruptionError(f"blob {self._blob_id.hex()}", detail)
         pieces = []
         end = offset + size_bytes
@@ -153,8 +155,10 @@ class LocalBlobs:
     def open(self, blob_id: BlobId) -> BlobReader:
         """See `BlobSource.open`."""
         if self._is_whole and coding_of(blob_id) is not None:
-            raise DeviceUnavailableError(f"blob {blob_id.hex()} is in fragments")
+            raise DeviceUnavailableError(f"blob {blob_id.hex()} is erasure-coded")
         try:
             return self._own.open(blob_id)
         except FileNotFoundError as error:
-            raise DeviceUnavailableError(f"blob {blob_id.hex()} isn't here") from error
+            raise DeviceUnavailableError(
+                f"blob {blob_id.hex()} is not stored on this node"
+            ) from error

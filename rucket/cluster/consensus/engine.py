@@ -114,8 +114,8 @@ def check_engine() -> None:
     """
     if VERSION != ENGINE_VERSION:
         raise OperatingError(
-            f"pysyncobj {VERSION} is installed; this Rucket needs {ENGINE_VERSION}: "
-            f"pip install pysyncobj=={ENGINE_VERSION}"
+            f"pysyncobj {VERSION} is installed, but this Rucket release needs {ENGINE_VERSION}. "
+            f"Run pip install pysyncobj=={ENGINE_VERSION}"
         )
 
 
@@ -207,17 +207,17 @@ class _JournalView(EngineJournal):  # type: ignore[misc]  # it has no types
 
     def _must(self, holds: bool, what: str) -> None:  # noqa: FBT001
         if not holds:
-            raise BrokenPromiseError(f"consensus went wrong: {what}")
+            raise BrokenPromiseError(f"a Raft invariant would be violated: {what}")
 
     @override
     def add(self, command: bytes, idx: int, term: int) -> None:
-        self._must(term >= self._journal.last_term, "an entry of an older term")
+        self._must(term >= self._journal.last_term, "an entry of an older term would be appended")
         self._journal.append(command, idx, term)
 
     @override
     def deleteEntriesFrom(self, entryFrom: int) -> None:
         index = self._journal.first_index + entryFrom
-        self._must(index > self._journal.commit_index, "a committed entry would be cut off")
+        self._must(index > self._journal.commit_index, "a committed entry would be truncated")
         self._journal.truncate(index)
 
     @override
@@ -234,7 +234,7 @@ class _JournalView(EngineJournal):  # type: ignore[misc]  # it has no types
     @override
     def setRaftCommitIndex(self, raftCommitIndex: int) -> None:
         is_ahead = self._journal.commit_index <= raftCommitIndex <= self._journal.last_index
-        self._must(is_ahead, "the commit index goes back, or beyond the log")
+        self._must(is_ahead, "the commit index would decrease or exceed the log")
         self._journal.commit(raftCommitIndex)
 
     @override
@@ -245,7 +245,9 @@ class _JournalView(EngineJournal):  # type: ignore[misc]  # it has no types
     def setCurrentTerm(self, term: int, votedForNodeId: str | None) -> None:
         journal, voted_for = self._journal, votedForNodeId or ""
         is_free = term > journal.term or journal.voted_for in ("", voted_for)
-        self._must(term >= journal.term and is_free, "a second vote, or an older term")
+        self._must(
+            term >= journal.term and is_free, "the node would vote twice or return to an older term"
+        )
         journal.vote(term, voted_for)
 
     @override

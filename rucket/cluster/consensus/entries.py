@@ -56,7 +56,7 @@ def decode_batch(command: bytes) -> tuple[int, list[bytes]]:
         payloads.append(command[offset + _SIZE.size : end])
         offset = end
     if len(payloads) != count or offset != len(command):
-        raise CorruptionError("an entry of the replicated log", "its commands can't be told apart")
+        raise CorruptionError("an entry of the Raft log", "the batch of commands cannot be parsed")
     return hlc, payloads
 
 

@@ -431,7 +431,9 @@ class Journal:
         known = [(record.sequence_number, _decode(record)) for record in records]
         first = max((r.record_number for _, r in known if isinstance(r, _Forgotten)), default=1)
         if known and known[0][0] > first:
-            raise CorruptionError("the journal", f"it begins behind record {first}, which it needs")
+            raise CorruptionError(
+                "the journal", f"the required record {first} is missing from the start"
+            )
         for number, record in known:
             if number < first:
                 continue

@@ -339,4 +339,4 @@ def decode_envelopes(messages: Sequence[bytes]) -> list[Envelope]:
     try:
         return [_decoder.decode(message) for message in messages]
     except UNDECODABLE as error:
-        raise ConnectionLostError(f"a message of another node can't be read: {error}") from error
+        raise ConnectionLostError(f"cannot decode a message from another node: {error}") from error

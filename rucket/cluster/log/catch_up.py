@@ -44,8 +44,8 @@ _ANSWER_S_MAX: Final = 10.0
 PIECE_SIZE_BYTES: Final = 2 * 1024 * 1024
 
 HOW_TO_FILL: Final = (
-    "give this node a new data_dir, which the others fill; keep the old one, which may hold the "
-    "last replica of a blob"
+    "give this node a new data_dir, which is then backfilled from the other nodes. Keep the old "
+    "directory, which may hold the last replica of a blob"
 )
 """The remedy for a node whose data does not match its cluster."""
 
@@ -118,7 +118,7 @@ class CatchingUp:
     def complain(self, trouble: str) -> None:
         """Logs, once per reason, why this node cannot catch up."""
         if trouble != self.trouble:
-            _logger.error("this node can't catch up: %s", trouble)
+            _logger.error("this node cannot catch up: %s", trouble)
         self.trouble = trouble
 
     def connection_lost(self) -> None:
@@ -177,7 +177,9 @@ class CatchingUp:
                 self._asked_s = 0.0  # That node has nothing more, so another one may be asked.
             return None
         if fetched.anchor.sequence_number != self._commands.last:
-            raise CorruptionError("the answer of another node", "it doesn't end where it says")
+            raise CorruptionError(
+                "the response of another node", "the commands do not end at the announced position"
+            )
         self._asked_s = 0.0
         return Reached(fetched.anchor, name)
 
@@ -187,8 +189,8 @@ class CatchingUp:
                 self._seed.close()
             self._seed = IncomingSeed(self._disk, self._places, position)
             _logger.warning(
-                "no node's log reaches back to this node's last command: its metadata "
-                "is fetched whole"
+                "no node's log reaches back to this node's last command, so this node is "
+                "fetching a full checkpoint"
             )
         self._user.send(name, FetchCheckpoint(self._seed.position, self._seed.offset))
 
@@ -236,7 +238,7 @@ class CatchingUp:
                 read_checkpoint_piece, self._disk, self._places.checkpoints, question
             )
         except OperatingError as error:
-            _logger.error("a checkpoint for another node can't be read: %s", error)  # noqa: TRY400
+            _logger.error("cannot read a checkpoint for another node: %s", error)  # noqa: TRY400
         else:
             self._user.send(name, piece)
 
@@ -251,16 +253,17 @@ def _read_piece(tail: LogTail, question: Fetch, last: int) -> list[LogEntry]:
     if question.after > last:
         raise CorruptionError(
             "the data of this node",
-            f"it has {question.after} commands, and its cluster only {last}: the data is another "
-            "cluster's, or this cluster has lost commands. Find out which before you change "
-            f"anything; then {HOW_TO_FILL}",
+            f"this node has {question.after} commands, but its cluster has only {last}. Either "
+            "the data belongs to another cluster, or this cluster has lost commands. Find out "
+            f"which before you change anything. Then {HOW_TO_FILL}",
         )
     if question.after:
         (known,) = tail.read(question.after - 1, question.after, 1)
         if known.hlc != question.hlc:
             raise CorruptionError(
                 "the data of this node",
-                f"its command {question.after} isn't the cluster's: {HOW_TO_FILL}",
+                f"command {question.after} differs from the cluster's command. To recover, "
+                f"{HOW_TO_FILL}",
             )
     if question.after == last:
         return []

@@ -161,18 +161,19 @@ class ClusterClock:
             self._is_judged = is_judged
             if not is_judged:
                 _logger.warning(
-                    "clocks of voters differ by more than %.1f s, and no majority of them agrees. "
-                    "The leader's clock dates objects, right or wrong: check NTP on all nodes",
+                    "the clocks of the voters differ by more than %.1f s, and no majority "
+                    "agrees. Objects get their timestamps from the leader's clock, which may be "
+                    "wrong. Check NTP on all nodes",
                     DEVIATION_MS_MAX / 1000,
                 )
 
     def _tell(self, own: Deviation) -> None:
         if not own.is_wrong:
-            _logger.warning("the clock of %s is right again", self._node)
+            _logger.warning("the clock of %s is correct again", self._node)
             return
         _logger.error(
-            "the clock of %s is %.1f s %s those of the other voters: this node can't lead until "
-            "it is right. Check NTP (chronyc tracking, timedatectl)",
+            "the clock of %s is %.1f s %s the clocks of the other voters. This node cannot lead "
+            "until its clock is corrected. Check NTP (chronyc tracking, timedatectl)",
             self._node,
             abs(own.milliseconds) / 1000,
             "ahead of" if own.milliseconds > 0 else "behind",

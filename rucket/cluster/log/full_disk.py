@@ -27,6 +27,6 @@ async def once_there_is_room(tasks: Tasks, write: Callable[[], Awaitable[T]]) ->
             return await write()
         except StorageFullError as error:
             if not is_told:
-                _logger.error("waiting for room on this node's disk: %s", error)  # noqa: TRY400
+                _logger.error("waiting for free space on this node's disk: %s", error)  # noqa: TRY400
             is_told = True
             await tasks.sleep(_RETRY_S)

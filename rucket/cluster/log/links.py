@@ -100,7 +100,7 @@ class _Link:
     def made(self, node: str) -> None:
         """Records a successful connection."""
         if self._told:
-            _logger.warning("node %s is connected for metadata again", node)
+            _logger.warning("the metadata connection to node %s is restored", node)
         self._failure_count, self._told = 0, ""
 
 
@@ -178,7 +178,7 @@ class Links:
                 try:
                     await self._use(self._links[node], node, connection)
                 except (ConnectionLostError, TimeoutError) as error:
-                    _logger.debug("the connection for metadata to %s is lost: %s", node, error)
+                    _logger.debug("lost the metadata connection to %s: %s", node, error)
                 finally:
                     connection.close()
             await self._tasks.sleep(_RECONNECT_S)
@@ -193,7 +193,7 @@ class Links:
             while True:
                 for _, message in decode_envelopes(messages):
                     if not isinstance(message, Greeting) or node_of(message.name) != node:
-                        raise ConnectionLostError(f"{node} answers under another name")
+                        raise ConnectionLostError(f"{node} responded with a different node name")
                     self._meet(link, message)
                 messages = await self._hear(link, connection)
         finally:
@@ -230,12 +230,12 @@ class Links:
             for term, message in decode_envelopes(messages):
                 if isinstance(message, Greeting):
                     if node_of(message.name) != node:
-                        raise ConnectionLostError(f"{node} answers under another name")
+                        raise ConnectionLostError(f"{node} responded with a different node name")
                     name = message.name
                     self._user.greeted(message)
                     connection.send(encode_envelope(self._user.greeting()))
                 elif name:
                     self._user.received(name, term, message)
                 else:
-                    raise ConnectionLostError(f"{node} sends no greeting")
+                    raise ConnectionLostError(f"{node} sent no handshake")
             messages = await connection.receive()

@@ -27,10 +27,10 @@ async def report_outages(tasks: Tasks, log: ReplicatedLog) -> NoReturn:
         reason = await _trouble(log)
         look_count = look_count + 1 if reason else 0
         if told and not reason:
-            _logger.warning("requests are answered again: %s leads the cluster", log.view().leader)
+            _logger.warning("serving requests again: %s leads the cluster", log.view().leader)
             told = ""
         elif reason != told and look_count * LOOK_S > PATIENCE_S:
-            _logger.warning("requests are answered 503: %s", reason)
+            _logger.warning("requests are failing with 503: %s", reason)
             told = reason
         await tasks.sleep(LOOK_S)
 

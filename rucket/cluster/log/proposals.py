@@ -58,7 +58,9 @@ class Proposals:
         size_bytes = self._size_bytes + len(payload)
         count = len(self._numbers)
         if count and (count >= PENDING_ENTRY_COUNT_MAX or size_bytes > PENDING_SIZE_BYTES_MAX):
-            raise OverloadedError(f"{count} commands, {self._size_bytes} bytes, wait for the log")
+            raise OverloadedError(
+                f"{count} commands ({self._size_bytes} bytes) are waiting for the log"
+            )
         self._last_number += 1
         self._numbers[payload] = self._last_number
         self._submitted_s[payload] = now_s

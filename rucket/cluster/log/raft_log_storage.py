@@ -82,13 +82,14 @@ class StoredJournal:
         journal.load(record for records in storage.replay(first - 1) for record in records)
         if journal.known_record_number:
             raise EarlierStateError(
-                f"{self._directory} is an earlier state of this node's journal: the other nodes "
-                f"know its record {journal.known_record_number}"
+                f"{self._directory} is an earlier state of this node's Raft log: the other nodes "
+                f"have seen its record {journal.known_record_number}"
             )
         is_ahead = last > journal.sequence_number_at(journal.last_index) and journal.is_overtaken
         if journal.is_founded and journal.index_showing(last) is None and not is_ahead:
             raise CorruptionError(
-                self._directory, f"the log, with {last} commands, isn't the one it had"
+                self._directory,
+                f"the write-ahead log, with {last} commands, does not match this Raft log",
             )
         if not journal.incarnation:
             journal.begin(self._random.token_bytes(4).hex())
@@ -101,8 +102,8 @@ class StoredJournal:
         incarnation = self._random.token_bytes(4).hex()
         kept = f"{self._directory}-damaged-{incarnation}"
         _logger.error(
-            "%s. This node gets a new name in consensus, and the other nodes fill it again. Its "
-            "old journal is kept in %s",
+            "%s. This node rejoins under a new consensus name and catches up from the other "
+            "nodes. Its old Raft log is kept in %s",
             error,
             kept,
         )
@@ -160,7 +161,7 @@ class StoredJournal:
                     await self._tasks.run_blocking(self.memory.save)
                 except OperatingError as error:
                     _logger.warning(
-                        "the cluster's voters and journals can't be written to consensus.json: %s",
+                        "cannot write the voters' Raft log positions to consensus.json: %s",
                         error,
                     )
 
@@ -185,7 +186,7 @@ class StoredJournal:
         await self.write()
         raise EarlierStateError(
             f"{own} was started with an earlier state of its data directory, from a copy or a "
-            f"snapshot: its journal ends with record {record_number}, and {node} knows of record "
-            f"{known}. It has lost commands that it confirmed, so it loses its vote, and the "
-            "other nodes fill it again"
+            f"snapshot. Its Raft log ends with record {record_number}, but {node} has seen record "
+            f"{known}. The node has lost commands that it acknowledged, so it loses its vote and "
+            "catches up from the other nodes"
         )

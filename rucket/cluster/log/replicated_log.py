@@ -473,7 +473,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         if claimed and is_trusted:
             self._known_record = claimed, node_of(greeting.name)
             self._wake()
-            raise ConnectionLostError("this node is an earlier state of itself")
+            raise ConnectionLostError("this node was restored to an earlier state")
         node = node_of(greeting.name)
         self._greetings[node] = greeting
         if asked_s is not None and greeting.wall_ms:
@@ -521,7 +521,9 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
     def _refuse_too_much(self) -> None:
         """Drops the connection if messages pile up, as happens when the disk is full or slow."""
         if len(self._events) > TOLD_MAX:
-            raise ConnectionLostError("this node is behind with the messages of others")
+            raise ConnectionLostError(
+                "this node has too many unprocessed messages from other nodes"
+            )
 
     def _happens(self, event: Callable[[], None]) -> None:
         """Queues an event for the next step. Events are handled in order of arrival."""
@@ -868,8 +870,8 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         if self._journal.is_founded and anchor.index <= member.applied:  # A former voter.
             if self._journal.term_at(anchor.index) not in (None, anchor.term):
                 self._catching_up.complain(
-                    "its journal is that of another cluster, or of this one before it was "
-                    f"recovered: {HOW_TO_FILL}"
+                    "its Raft log belongs to another cluster, or predates the recovery of this "
+                    f"cluster. To recover, {HOW_TO_FILL}"
                 )
                 return
             if anchor.index < member.applied:

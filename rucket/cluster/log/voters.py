@@ -206,11 +206,11 @@ def majority_lost(
     count = len(voters & here)
     needed = f"{len(voters) // 2 + 1} needed"
     if count > len(voters) // 2:
-        needed = "and haven't agreed on one yet"
+        needed = "but they have not elected a leader yet"
     elif is_founded:
         needed += _how_to_regain_quorum(voters, here)
     if not is_founded:
         missing = ", ".join(sorted(nodes - set(map(node_of, here)))) or node_of(own)
-        needed = f"and a cluster begins with all of them: see the logs of {missing}"
+        needed = f"but forming a new cluster requires all nodes. See the logs of {missing}"
     reason = trouble or f"{count} of {len(voters)} voters can be reached, {needed}"
     return MajorityLostError(f"the cluster has no leader: {reason}")

@@ -196,8 +196,9 @@ class Follower:
                 await self._next_batch(applied)
             except LogPositionLostError as error:
                 _logger.warning(
-                    "replication to %s was behind by more than the log keeps "
-                    "(storage.wal.stream_backlog_bytes_max): %s; all versions are looked at again",
+                    "replication to %s fell behind the retained log "
+                    "(storage.wal.stream_backlog_bytes_max): %s. All versions will be scanned "
+                    "again",
                     self._target,
                     error,
                 )
@@ -383,8 +384,8 @@ def unknown_targets_job(gateway: Gateway) -> Job:
         unknown = await end_unknown_streams(gateway)
         for bucket, target in unknown:
             _logger.warning(
-                "the bucket %s has replication rules for %s, which isn't in replication.targets: "
-                "its objects wait",
+                "bucket %s has replication rules for %s, which is not in replication.targets. "
+                "Its objects remain pending",
                 bucket,
                 target,
             )

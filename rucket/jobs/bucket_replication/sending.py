@@ -218,7 +218,9 @@ def _check_readable(source: SourceVersion) -> None:
     owner = Requester(bucket.owner_id, "", "")
     access = Access(owner, "s3:GetObject", source.key, NOTHING_KNOWN)
     if not decide(access, bucket, metadata).is_allowed:
-        raise ReplicaRefusedError("the object's owner doesn't let the bucket's owner read it")
+        raise ReplicaRefusedError(
+            "the object's owner has not granted read access to the bucket's owner"
+        )
 
 
 async def run_all(sender: Sender, works: Iterable[Callable[[], Awaitable[None]]]) -> None:

@@ -79,8 +79,8 @@ async def give_bucket(gateway: Gateway, name: str, user_name: str) -> BucketView
     """
     if gateway.settings.other_regions:
         raise InvalidRequest(
-            "Regions that hold the same objects know a bucket by its owner. Copy the objects into "
-            "a bucket of the other user instead."
+            "Replicating regions identify a bucket by its owner. Copy the objects into a bucket "
+            "of the other user instead."
         )
     owner_id = get_user(gateway, user_name).canonical_id
     with gateway.index.snapshot() as snapshot:

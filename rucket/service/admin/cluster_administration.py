@@ -42,8 +42,8 @@ MAINTENANCE_S_MAX: Final = 30 * 24 * 60 * 60.0
 _NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?")
 _REASON_S_MAX: Final = 2.0
 _HAS_LEFT: Final = (
-    "this node has left its cluster: stop it, or add it again with an empty data_dir (rucket "
-    "cluster add-node)"
+    "this node has left its cluster. Stop the node, or add it again with an empty data_dir "
+    "(rucket cluster add-node)"
 )
 
 
@@ -159,9 +159,7 @@ async def _see(gateway: Gateway, cluster: Cluster, known: Mapping[str, ClusterNo
     except OperatingError as error:
         trouble = str(error)
     except TimeoutError:
-        trouble = (
-            f"no other node has answered within {_REASON_S_MAX:g} s: see the logs of all nodes"
-        )
+        trouble = f"no other node responded within {_REASON_S_MAX:g} s. See the logs of all nodes"
     else:
         return await cluster.view()  # A leader may have been elected since the first view.
     return msgspec.structs.replace(view, is_ready=False, trouble=trouble)
@@ -224,7 +222,9 @@ async def add_node(
     """
     _, repair_backlog = cluster_of(gateway)
     if _NAME.fullmatch(name) is None:
-        raise InvalidArgument(f"{name!r} is not a node's name; use 1 to 40 of a-z, 0-9 and -")
+        raise InvalidArgument(
+            f"{name!r} is not a valid node name. Use 1 to 40 characters from a-z, 0-9 and -"
+        )
     try:
         place = parse_member_address(address)
     except ValueError as error:
@@ -292,9 +292,9 @@ async def remove_node(gateway: Gateway, name: str, *, is_lost: bool, is_planned:
     away = [node.name for node in left if node.name not in there]
     if is_lost and name in there and len(left) - len(away) < NODE_COUNT_MIN:
         raise RegionNeedsNode(
-            f"{name} answers, so it isn't lost, and {' and '.join(away)} can't be reached: fewer "
-            f"than three nodes would be left. Start or replace these first, or remove {name} "
-            "without force."
+            f"{name} is reachable, so it is not lost, and {' and '.join(away)} can't be reached. "
+            "Fewer than three nodes would be left. Start or replace the unreachable nodes first, "
+            f"or remove {name} without force."
         )
     if is_lost and name in there:
         departed = _departed(gateway)
@@ -371,7 +371,7 @@ async def announce_maintenance(gateway: Gateway, name: str, duration_s: float) -
     """
     cluster_of(gateway)
     if not 0 <= duration_s <= MAINTENANCE_S_MAX:
-        raise InvalidArgument(f"Maintenance takes up to {MAINTENANCE_S_MAX / 86_400:g} days.")
+        raise InvalidArgument(f"Maintenance can last up to {MAINTENANCE_S_MAX / 86400:g} days.")
     if name not in _present(gateway):
         raise NoSuchNode
     with gateway.index.snapshot() as snapshot:

@@ -50,7 +50,7 @@ async def find_losses(gateway: Gateway, number: int, after: str) -> Losses | Non
     try:
         return await gateway.tasks.run_blocking(_devices(gateway).losses, number, after)
     except ValueError as error:
-        raise InvalidArgument("The place to go on from isn't one that was given.") from error
+        raise InvalidArgument("The continuation marker is not valid.") from error
 
 
 async def forget_device(gateway: Gateway, number: int) -> None:
@@ -66,7 +66,7 @@ async def _require_lost(gateway: Gateway, number: int) -> None:
     state = views[number].state
     if state != LOST:
         raise InvalidRequest(
-            f"Device {number} is {state}, not lost. Have it drained (draining = true in "
-            "storage.devices), so that others get what can still be read; then take it away and "
-            "start the server again."
+            f"Device {number} is {state}, not lost. Drain the device (draining = true in "
+            "storage.devices) to move its readable data to other devices. Then remove the device "
+            "and restart the server."
         )

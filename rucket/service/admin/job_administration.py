@@ -70,7 +70,9 @@ async def run_job(gateway: Gateway, name: str) -> None:
         InvalidRequest: The job is paused, or runs continuously without a schedule.
     """
     if _known(name) is JobName.REBALANCE:
-        raise InvalidRequest("The job rebalance has no schedule: it runs unless it is paused.")
+        raise InvalidRequest(
+            "The job rebalance has no schedule. It runs continuously unless it is paused."
+        )
     with gateway.index.snapshot() as snapshot:
         is_paused = name in job_switches(snapshot).paused
     if is_paused:

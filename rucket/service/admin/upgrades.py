@@ -84,8 +84,8 @@ async def finish_upgrade(gateway: Gateway) -> Upgrade:
         return upgrade
     if upgrade.hindrance:
         raise InvalidRequest(
-            f"The upgrade can't be finished now: {upgrade.hindrance}. Upgrade or start them, or "
-            "remove them from the cluster, and try again."
+            f"The upgrade cannot be finished now: {upgrade.hindrance}. Upgrade or start those "
+            "nodes, or remove them from the cluster, and try again."
         )
     committed(await gateway.commits.commit(RaiseClusterVersion(new_commit_id(gateway), NEWEST)))
     return await see_upgrade(gateway)

@@ -211,7 +211,7 @@ def read_statements(document: bytes) -> tuple[list[dict[str, Any]], bool]:
     if not isinstance(found, list) or not found:
         raise MalformedPolicy("Could not parse the policy: Statement is empty!")
     if not all(isinstance(item, dict) for item in found):
-        raise MalformedPolicy("Could not parse the policy: a Statement isn't an object")
+        raise MalformedPolicy("Could not parse the policy: a Statement is not an object")
     sids = [item["Sid"] for item in found if item.get("Sid")]
     if not all(isinstance(sid, str) for sid in sids):
         raise MalformedPolicy("Invalid Sid")
@@ -248,7 +248,7 @@ def check_policy(document: bytes, bucket: str) -> BucketPolicy:
 def _without_repetition(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     found = dict(pairs)
     if len(found) < len(pairs):
-        raise ValueError("a name is given twice")
+        raise ValueError("a JSON key appears twice")
     return found
 
 
@@ -299,7 +299,9 @@ def texts_of(value: Any, name: str) -> list[str]:
     """Parses a value that may be a string or a list of strings."""
     texts = [value] if isinstance(value, str) else value
     if not isinstance(texts, list) or not texts or not all(isinstance(t, str) for t in texts):
-        raise MalformedPolicy(f"{name} must be a text or a list of texts, and not empty")
+        raise MalformedPolicy(
+            f"{name} must be a string or a list of strings, and must not be empty"
+        )
     return texts
 
 
@@ -358,7 +360,7 @@ def conditions_of(item: dict[str, Any], *, has_variables: bool) -> tuple[Conditi
     conditions = []
     for operator, keys in value.items():
         if not isinstance(keys, dict) or not keys:
-            raise MalformedPolicy(f"Condition {operator} must be an object, and not empty")
+            raise MalformedPolicy(f"Condition {operator} must be a non-empty object")
         for key, found in keys.items():
             values = found if isinstance(found, list) else [found]
             if not values or not all(isinstance(v, str | bool | int | float) for v in values):

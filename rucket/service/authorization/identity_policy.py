@@ -92,7 +92,7 @@ def read_identity_policy(document: bytes) -> BucketPolicy:
 
 def _statement(number: int, item: dict[str, Any], *, has_variables: bool) -> Statement | None:
     if unknown := item.keys() - _ELEMENTS:
-        raise MalformedPolicy(f"A policy of a user has no {min(unknown)}.")
+        raise MalformedPolicy(f"A user policy cannot contain {min(unknown)}.")
     effect = effect_of(item)
     actions, excludes_actions = one_of(item, "Action")
     resources, excludes_resources = one_of(item, "Resource")
@@ -125,7 +125,9 @@ def _statement(number: int, item: dict[str, Any], *, has_variables: bool) -> Sta
 def _actions(text: str) -> frozenset[str]:
     """Expands an action pattern into the matching actions that Rucket supports."""
     if _ACTION.fullmatch(text) is None:
-        raise MalformedPolicy(f"Actions begin with a service, as s3:GetObject does: {text}")
+        raise MalformedPolicy(
+            f"Actions must begin with a service prefix, as in s3:GetObject: {text}"
+        )
     pattern = Pattern(text, has_variables=False, ignores_case=True)
     return frozenset(action for action in _ACTIONS if pattern.fits(action))
 

@@ -43,7 +43,7 @@ class _StreamCipher:
         try:
             return self._cipher.decrypt(nonce, chunk, aad)
         except (InvalidTag, ValueError) as error:
-            detail = f"chunk {index} isn't the one that was encrypted there"
+            detail = f"chunk {index} failed authentication"
             raise CorruptionError("an encrypted object", detail) from error
 
     def _nonce_and_aad(self, index: int, is_last: bool) -> tuple[bytes, bytes]:  # noqa: FBT001
@@ -135,7 +135,7 @@ class StreamOpener:
     ) -> None:
         size_bytes = plain_size_bytes(stream_size_bytes, data_key.chunk_size_bytes)
         if size_bytes is None or wanted.end > size_bytes:
-            detail = f"{stream_size_bytes} bytes are no stream with {wanted}"
+            detail = f"a stream of {stream_size_bytes} bytes cannot contain {wanted}"
             raise CorruptionError("an encrypted object", detail)
         self._chunk_size_bytes = data_key.chunk_size_bytes
         self._data_key = data_key

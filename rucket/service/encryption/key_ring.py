@@ -83,7 +83,7 @@ class MasterKey:
 
     def __init__(self, key: bytes) -> None:
         if len(key) != KEY_SIZE_BYTES:
-            raise ValueError(f"a master key has {KEY_SIZE_BYTES} bytes")
+            raise ValueError(f"a master key must have {KEY_SIZE_BYTES} bytes")
         self._key = key
         self.key_id = derive(key, _KEY_ID_INFO, KEY_ID_SIZE_BYTES)
 
@@ -121,7 +121,7 @@ class MasterKey:
         try:
             key = self._cipher(record.object_id).decrypt(nonce, wrapped, context)
         except InvalidTag as error:
-            detail = f"its data key doesn't open with master key {self.key_id.hex()}"
+            detail = f"the data key cannot be decrypted with master key {self.key_id.hex()}"
             raise CorruptionError("an encryption record", detail) from error
         return DataKey(record.object_id, record.chunk_size_bytes, key)
 
@@ -167,7 +167,7 @@ class KeyRing:
             raise EncryptionKeyError(record.key_id.hex())
         if record.has_bucket_key:
             # This is the only unauthenticated bit that could have been flipped.
-            raise CorruptionError("an encryption record", "no key of the ring is for a bucket")
+            raise CorruptionError("an encryption record", "the key ring has no key for a bucket")
         return master_key.unwrap(record)
 
     def rewrap(self, encoded: bytes, random: Random) -> bytes:

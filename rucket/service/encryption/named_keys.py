@@ -53,7 +53,7 @@ class NamedKeys(KeyService):
         try:
             return self._cipher(key_id).decrypt(nonce, rest, key_id.encode() + context)
         except (InvalidTag, ValueError) as error:
-            detail = f"it doesn't open with the key {key_id!r}"
+            detail = f"decryption with the key {key_id!r} failed"
             raise CorruptionError("a sealed key", detail) from error
 
     def _cipher(self, key_id: str) -> AESGCM:

@@ -351,7 +351,10 @@ class ObjectOpener:
             found.append((extents, stream))
         size_bytes = sum(stream.size_bytes for stream in streams)
         if left or len(found) != len(streams) or metadata.size_bytes != size_bytes:
-            raise CorruptionError("the extents of an object", "they aren't the streams of its row")
+            raise CorruptionError(
+                "the extents of an object",
+                "the extents do not match the encrypted streams in the object's row",
+            )
         return found
 
 

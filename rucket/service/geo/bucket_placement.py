@@ -52,7 +52,7 @@ async def place_bucket(gateway: Gateway, name: str, change: PlacementChange) -> 
     """
     regions = gateway.settings.region, *gateway.settings.other_regions
     if change.home_region is not None and change.home_region not in regions:
-        raise InvalidArgument(f"home_region has to be one of {', '.join(regions)}.")
+        raise InvalidArgument(f"home_region must be one of {', '.join(regions)}.")
     bucket = gateway.index.read(lambda snapshot: existing_bucket(snapshot, name))
     wanted = {
         field: value

@@ -81,7 +81,7 @@ def list_conflicts(gateway: Gateway, bucket: str, after: str) -> Conflicts:
     try:
         position = bytes.fromhex(after)
     except ValueError as error:
-        raise InvalidArgument("after is where a page before ended.") from error
+        raise InvalidArgument("after must be the marker that a previous page returned.") from error
     with gateway.index.snapshot() as snapshot:
         found = conflicts_of(snapshot, position, SHOWN_MAX, bucket)
         clashes = registers_of(snapshot, Kind.CLASH)
@@ -119,7 +119,7 @@ async def restore_conflict(gateway: Gateway, bucket_name: str, key: str, conflic
     except ValueError:
         packed = b""
     if len(packed) != _ID_SIZE_BYTES:
-        raise InvalidArgument("The id is the one that the list of conflicts shows.")
+        raise InvalidArgument("The id must be taken from the list of conflicts.")
     name = VersionName(int.from_bytes(packed[:8]), packed[8:])
     with gateway.index.snapshot() as snapshot:
         bucket = existing_bucket(snapshot, bucket_name)

@@ -118,7 +118,7 @@ class FullSync(Record, frozen=True):
         try:
             return msgspec.msgpack.decode(encoded, type=cls)
         except UNDECODABLE as error:
-            raise CorruptionError("how far a region has been filled", str(error)) from error
+            raise CorruptionError("the progress of a region's full sync", str(error)) from error
 
     def next(self, index: IndexReader) -> tuple[list[Change], FullSync | None]:
         """Returns the next changes and the following position, which is None at the end. Blocks."""

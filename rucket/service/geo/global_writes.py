@@ -76,10 +76,13 @@ class GlobalWrites:
             return
         told = await self._tasks.run_blocking(partial(self._outgoing.tell, changes, with_data=True))
         if is_for_home and not await self._reaches(homes, 1, told, _NEWS_FOR_HOME):
-            raise CommitUnknownError(f"region {home_region} has to know of locks, and doesn't")
+            raise CommitUnknownError(
+                f"the home region {home_region} must confirm Object Lock changes and has not done "
+                "so"
+            )
         majority = majority_of(self._others)
         if is_global and not await self._reaches(self._others, majority, told, MERGED):
-            raise CommitUnknownError("too few regions can be reached to have a majority of them")
+            raise CommitUnknownError("too few regions are reachable to form a majority")
 
     async def _reaches(
         self, peers: Sequence[Peer], needed: int, told: Told, results: frozenset[Result]

@@ -83,7 +83,8 @@ _TRANSFERS_PER_VERSION_MAX: Final = 64
 _PAUSE_S: Final = 0.002
 _MS_PER_S: Final = 1000
 _NEEDS_KEY: Final = (
-    "it has no master key for encrypted objects: set storage.encryption there as well"
+    "the receiving region has no master key for encrypted objects. Set storage.encryption there "
+    "as well"
 )
 
 

@@ -58,10 +58,10 @@ async def join(gateway: Gateway, *, is_planned: bool) -> Joining:
         InvalidRequest: No other regions are configured, or the region has already joined.
     """
     if not gateway.settings.other_regions:
-        raise InvalidRequest("This server knows of no other regions; set [geo].")
+        raise InvalidRequest("No other regions are configured on this server. Set [geo].")
     with gateway.index.snapshot() as snapshot:
         if joined_as(snapshot):
-            raise InvalidRequest("This region has joined the others already.")
+            raise InvalidRequest("This region has already joined the other regions.")
         buckets, users = _from_before(snapshot)
     if not is_planned:
         await _join(gateway)

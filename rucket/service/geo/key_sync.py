@@ -300,7 +300,9 @@ class KeySync:
 
     def _check_joined(self) -> None:
         if not self._gateway.index.read(joined_as):
-            raise RegionRefusesError("this region has not joined the others: run rucket geo join")
+            raise RegionRefusesError(
+                "this region has not joined the other regions. Run rucket geo join"
+            )
 
     def _changes(self, bucket_name: str, refs: Sequence[ObjectRef], select: Select) -> list[Change]:
         """Return the bucket and the selected rows of the objects.

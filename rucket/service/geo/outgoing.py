@@ -131,9 +131,7 @@ class OutgoingChanges:
     def miss(self, error: OperatingError) -> None:
         """Records that a version is unreadable, so that it does not block later changes."""
         self.missed_count += 1
-        _logger.error(
-            "a version can't be replicated to other regions: %s; run rucket verify", error
-        )
+        _logger.error("cannot replicate a version to other regions: %s. Run rucket verify", error)
 
     def tell(self, changes: Sequence[Change], *, with_data: bool) -> Told:
         """Builds messages for as many changes as fit in a batch. Deleted versions are skipped."""

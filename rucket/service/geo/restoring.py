@@ -210,13 +210,13 @@ class Restore:
         if noted is None:
             if has_rows:
                 raise ConfigurationError(
-                    "this cluster isn't empty: a backup is restored into one without buckets and "
-                    "users. Start one with new data directories"
+                    "this cluster isn't empty. A restore requires a cluster without buckets and "
+                    "users. Start a cluster with new data directories"
                 )
             if joined or self._gateway.settings.other_regions:
                 raise ConfigurationError(
-                    "this cluster replicates with other regions: restore into one without [geo], "
-                    "and add the other regions afterwards"
+                    "this cluster replicates with other regions. Restore into a cluster without "
+                    "[geo], and add the other regions afterwards"
                 )
             filling = FullSync()
             await self._note(filling)
@@ -226,8 +226,8 @@ class Restore:
         known = msgspec.msgpack.decode(noted, type=RestoreProgress)
         if known.backup != self._source.name:
             raise ConfigurationError(
-                f"another restore was interrupted here: run that of {known.backup} to its end, or "
-                "start a cluster with new data directories"
+                "an earlier restore into this cluster was interrupted. Complete the restore of "
+                f"{known.backup}, or start a cluster with new data directories"
             )
         if not joined:
             commit_id = self._new_id()
@@ -331,14 +331,15 @@ class Restore:
             answer = await self._hearing.hear(batch)
             if answer.ahead_ms > _AHEAD_MS_MAX:
                 raise ConfigurationError(
-                    f"the backup has changes from {answer.ahead_ms // _MS_PER_S} s ahead of this "
-                    "node's clock: correct the clock, and restore again"
+                    f"the backup has changes that are {answer.ahead_ms // _MS_PER_S} s ahead of "
+                    "this node's clock. Correct the clock and restore again"
                 )
             for change, result in zip(batch.changes, answer.results, strict=True):
                 if result in _REFUSED:
                     raise ConfigurationError(
-                        f"the cluster doesn't take {_name_of(batch, change)} ({result.name}): "
-                        "clients have written to it. Restore into an empty, unused cluster"
+                        f"the cluster rejected {_name_of(batch, change)} ({result.name}), because "
+                        "clients have written to the cluster. Restore into an empty, unused "
+                        "cluster"
                     )
                 if result is not Result.AHEAD:
                     self._count(change)

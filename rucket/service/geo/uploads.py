@@ -53,7 +53,7 @@ async def open_upload(gateway: Gateway, request: UploadRequest) -> UploadState:
         CreateMultipartUpload(upload_id, TRANSFERS_ID, name, upload)
     )
     if not isinstance(outcome, Committed):
-        raise RegionRefusesError("it hasn't joined: run rucket geo join there")
+        raise RegionRefusesError("the receiving region has not joined. Run rucket geo join there")
     return UploadState(upload_id)
 
 

@@ -115,7 +115,7 @@ async def create_below(gateway: Gateway, requester: Requester, name: str, path: 
     _check("UserName", name, _NAME)
     _check("Path", path, _PATH)
     if gateway.index.read(lambda snapshot: _is_root(gateway, snapshot, requester, name)):
-        raise EntityAlreadyExists(f"The root of the account is called {name}.")
+        raise EntityAlreadyExists(f"The root user of the account is named {name}.")
     user = User(
         name=name_below(requester.account_id, name),
         canonical_id=_new_user_id(gateway),
@@ -173,7 +173,7 @@ async def put_policy(gateway: Gateway, user: User, name: str, document: bytes) -
         size_max = max(POLICIES_SIZE_BYTES_MAX, sum(map(len, iam.policies.values())))
         if sum(map(len, policies.values())) > size_max:
             raise LimitExceeded(
-                f"The policies of a user have at most {POLICIES_SIZE_BYTES_MAX} bytes together."
+                f"The policies of a user may total at most {POLICIES_SIZE_BYTES_MAX} bytes."
             )
         return msgspec.structs.replace(iam, policies=policies)
 
@@ -342,4 +342,4 @@ def _new_user_id(gateway: Gateway) -> str:
 
 def _check(parameter: str, text: str, pattern: re.Pattern[str]) -> None:
     if pattern.fullmatch(text) is None:
-        raise ValidationError(f"{parameter} has to match {pattern.pattern}")
+        raise ValidationError(f"{parameter} must match {pattern.pattern}")

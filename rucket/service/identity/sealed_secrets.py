@@ -83,7 +83,7 @@ class SecretSealer:
         except (InvalidTag, ValueError) as error:
             raise CorruptionError(
                 f"the secret of access key {access_key_id}",
-                "it doesn't open with this node's sealing key",
+                "decryption with this node's sealing key failed",
             ) from error
 
 

@@ -253,8 +253,8 @@ async def delete_user(gateway: Gateway, name: str) -> None:
         names = [row_key[len(owned) :].decode() for row_key, _ in rows[:BUCKETS_NAMED_MAX]]
         more = " and more" if len(rows) > BUCKETS_NAMED_MAX else ""
         raise UserOwnsBuckets(
-            f"{name} owns the buckets {', '.join(names)}{more}: delete them, or hand them over "
-            "(rucket admin bucket give)."
+            f"{name} owns the buckets {', '.join(names)}{more}. Delete them, or transfer them to "
+            "another user (rucket admin bucket give)."
         )
     committed(await gateway.commits.commit(DeleteUser(new_commit_id(gateway), name)))
     # Delete the IAM users. The account can no longer create new users.
@@ -333,7 +333,9 @@ def _check_user(gateway: Gateway, user: User) -> None:
         }
         for attribute, is_taken in taken.items():
             if is_taken:
-                raise UserAlreadyExists(f"A user of the configuration has this {attribute}.")
+                raise UserAlreadyExists(
+                    f"A user in the configuration file already has this {attribute}."
+                )
 
 
 def _check_access_key(gateway: Gateway, access_key: NewAccessKey) -> None:
@@ -350,7 +352,7 @@ def _check_access_key(gateway: Gateway, access_key: NewAccessKey) -> None:
 
 def _check_text(name: str, text: str) -> None:
     if _TEXTS[name].fullmatch(text) is None:
-        raise InvalidArgument(f"{name} has to match {_TEXTS[name].pattern}", ArgumentName=name)
+        raise InvalidArgument(f"{name} must match {_TEXTS[name].pattern}", ArgumentName=name)
 
 
 def _configured_user(gateway: Gateway, name: str) -> ConfiguredUser | None:

@@ -99,7 +99,9 @@ def _explain_missing(
         found = find_version(snapshot, *place)
     if found is None or found[1] != content:
         raise ConditionalRequestConflict from error
-    raise CorruptionError(f"object {place[1]}", f"a blob of it is missing: {error}") from error
+    raise CorruptionError(
+        f"object {place[1]}", f"a blob of the object is missing: {error}"
+    ) from error
 
 
 async def copy_extent(

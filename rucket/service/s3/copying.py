@@ -394,7 +394,9 @@ class _SourceReader:
     def _note_missing(self, content: Content, error: FileNotFoundError) -> None:
         names = {extent.blob_id for extent in content.extents}
         if names & self._names_missed:
-            raise CorruptionError("an object", f"a blob of it is missing: {error}") from error
+            raise CorruptionError(
+                "an object", f"a blob of the object is missing: {error}"
+            ) from error
         self._names_missed |= names
 
 

@@ -271,7 +271,7 @@ async def _removed(removing: Awaitable[None]) -> None:
     try:
         await removing
     except OperatingError as error:
-        _logger.warning("an orphan blob can't be removed now: %s", error)
+        _logger.warning("cannot remove an orphaned blob now: %s", error)
 
 
 def _check_size(gateway: Gateway, size_bytes: int) -> None:

@@ -292,7 +292,9 @@ async def _open_object(
         except FileNotFoundError as error:
             names = {extent.blob_id for extent in content.extents}
             if names & names_seen or len(names_seen) >= OPEN_ATTEMPTS_MAX:
-                raise CorruptionError("an object", f"a blob of it is missing: {error}") from error
+                raise CorruptionError(
+                    "an object", f"a blob of the object is missing: {error}"
+                ) from error
             names_seen |= names
             continue
         return OpenObject(metadata, span, body)

@@ -83,16 +83,16 @@ def decode_piece(name: str, content: bytes) -> tuple[int, bytes]:
     """
     size_bytes = _read_header(name, content)
     if len(content) < _HEADER.size + _CRC.size:
-        raise CorruptionError(name, "it is cut off")
+        raise CorruptionError(name, "the file is truncated")
     end = len(content) - _CRC.size
     if _CRC.unpack_from(content, end)[0] != crc32c(content[:end], crc32c(name.encode())):
-        raise CorruptionError(name, "its check doesn't fit")
+        raise CorruptionError(name, "checksum mismatch")
     return size_bytes, content[_HEADER.size : end]
 
 
 def _read_header(name: str, content: bytes) -> int:
     if len(content) < _HEADER.size or not content.startswith(_MAGIC):
-        raise CorruptionError(name, "it is no piece of a blob")
+        raise CorruptionError(name, "the file is not a blob piece")
     _, format_version, _, size_bytes = _HEADER.unpack_from(content)
     if format_version != PIECE_FORMAT_VERSION:
         raise unknown_format(name, format_version, [PIECE_FORMAT_VERSION])
@@ -143,7 +143,9 @@ def verify_backed_up_blob(target: BackupTarget, blob_id: BlobId) -> int:
     for number in range(1, _piece_count(size_bytes)):
         found_bytes += len(_read_piece(target, blob_id, number)[1])
     if found_bytes != size_bytes:
-        raise CorruptionError(_name_of(blob_id), f"it has {found_bytes} of {size_bytes} bytes")
+        raise CorruptionError(
+            _name_of(blob_id), f"only {found_bytes} of {size_bytes} bytes are present"
+        )
     return size_bytes
 
 
@@ -152,7 +154,7 @@ def _read_piece(target: BackupTarget, blob_id: BlobId, number: int) -> tuple[int
     try:
         return decode_piece(name, target.read(name))
     except FileNotFoundError as error:
-        raise CorruptionError(name, "it is missing") from error
+        raise CorruptionError(name, "the file is missing") from error
 
 
 class BackedUpBlobs:
@@ -186,7 +188,7 @@ class BackedUpBlob:
         ]
         found = b"".join(pieces)[start : start + size_bytes]
         if len(found) != size_bytes:
-            raise CorruptionError(_name_of(self._blob_id), "it is shorter than its object")
+            raise CorruptionError(_name_of(self._blob_id), "the blob is shorter than its object")
         return found
 
     def close(self) -> None:

@@ -126,7 +126,7 @@ def _refuse_other_store(target: BackupTarget, store: str) -> None:
         with suppress(CorruptionError, FileNotFoundError):
             if read_backup(target, name).store != store:
                 raise BackupTargetError(
-                    "the target has backups of another store: choose another directory or prefix"
+                    "the target has backups of another store. Choose another directory or prefix"
                 )
             return
 
@@ -232,8 +232,8 @@ class _Transfer:
                 blob_id, why = next(iter(self.problems.items()))
                 raise CorruptionError(
                     f"blob {blob_id}",
-                    f"{why}. No backup was made; rucket verify names its objects, --skip-damaged "
-                    "leaves them out",
+                    f"{why}. No backup was made. Run rucket verify to list the affected objects, "
+                    "or use --skip-damaged to omit them",
                 )
 
     async def _copy(self, blob_id: BlobId) -> int:

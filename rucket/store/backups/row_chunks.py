@@ -99,7 +99,7 @@ def read_chunk(target: BackupTarget, chunk: RowChunk) -> list[TableRow]:
     frame = read_frame(target, chunk)
     header = decode_frame_header(frame[:FRAME_HEADER_SIZE_BYTES], name)
     if header is None:
-        raise CorruptionError(name, "it holds no rows")
+        raise CorruptionError(name, "the chunk contains no rows")
     return decode_rows(header, frame[FRAME_HEADER_SIZE_BYTES:], name)
 
 
@@ -113,12 +113,12 @@ def read_frame(target: BackupTarget, chunk: RowChunk) -> bytes:
     try:
         data = target.read(name)
     except FileNotFoundError as error:
-        raise CorruptionError(name, "it is missing") from error
+        raise CorruptionError(name, "the file is missing") from error
     unpacker = zlib.decompressobj()
     try:
         frame = unpacker.decompress(data, _FRAME_SIZE_BYTES_MAX)
     except zlib.error as error:
         raise CorruptionError(name, str(error)) from error
     if hashlib.sha256(frame).hexdigest() != chunk.digest:
-        raise CorruptionError(name, "its content doesn't fit its name")
+        raise CorruptionError(name, "the content does not match the hash in the file name")
     return frame

@@ -67,14 +67,14 @@ def decode_footer(data: bytes, name: str) -> Footer:
     """
     packed = data[-FOOTER_SIZE_BYTES:]
     if len(packed) < FOOTER_SIZE_BYTES or not packed.startswith(_MAGIC):
-        raise CorruptionError(name, "it doesn't end with the footer of a blob")
+        raise CorruptionError(name, "the blob footer is missing")
     if _CRC.unpack_from(packed, _FOOTER.size)[0] != crc32c(packed[: _FOOTER.size]):
-        raise CorruptionError(name, "the check of its footer doesn't fit")
+        raise CorruptionError(name, "checksum mismatch in the footer")
     _, format_version, _, block_size, data_size, blob_id, checks_crc = _FOOTER.unpack_from(packed)
     if format_version != BLOB_FORMAT_VERSION:
         raise unknown_format(name, format_version, [BLOB_FORMAT_VERSION])
     if not block_size:
-        raise CorruptionError(name, "its footer says that blocks have no bytes")
+        raise CorruptionError(name, "the footer specifies a block size of 0")
     return Footer(block_size, data_size, blob_id, checks_crc)
 
 
@@ -85,5 +85,5 @@ def decode_checks(data: bytes, footer: Footer, name: str) -> tuple[int, ...]:
         CorruptionError: The checksum table is corrupt.
     """
     if len(data) != footer.block_count * CHECK_SIZE_BYTES or crc32c(data) != footer.checks_crc:
-        raise CorruptionError(name, "the check of its block checks doesn't fit")
+        raise CorruptionError(name, "checksum mismatch in the table of block checksums")
     return struct.unpack(f"<{footer.block_count}I", data)

@@ -63,7 +63,10 @@ def _read(file: File, found: BlobInspection) -> None:
     footer = decode_footer(file.read_at(start, FOOTER_SIZE_BYTES), found.path)
     found.footer = footer
     if footer.file_size_bytes != found.file_size_bytes:
-        detail = f"its footer says {footer.file_size_bytes} bytes, it has {found.file_size_bytes}"
+        detail = (
+            f"the footer specifies {footer.file_size_bytes} bytes, but the file has "
+            f"{found.file_size_bytes}"
+        )
         raise CorruptionError(found.path, detail)
     table = file.read_at(footer.data_size_bytes, footer.block_count * CHECK_SIZE_BYTES)
     checks = decode_checks(table, footer, found.path)

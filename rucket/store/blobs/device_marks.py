@@ -36,8 +36,8 @@ class Mark(enum.StrEnum):
 
 
 _CONSEQUENCES = {
-    Mark.FAILED: "it takes no writes until the server is restarted; reads go on",
-    Mark.LOST: "its blobs can't be read, and it takes no writes; other devices go on",
+    Mark.FAILED: "the device accepts no writes until the server is restarted, but reads continue",
+    Mark.LOST: "the device cannot be read or written, but the other devices keep working",
 }
 
 

@@ -161,7 +161,7 @@ def _note(
         lock = disk.open(path, writable=True)
     try:
         if not lock.try_lock():
-            raise DeviceError(f"{places.registry} is being changed by another process: try again")
+            raise DeviceError(f"{places.registry} is being changed by another process. Try again")
         devices = read_registry(disk, places)
         changed = [change(each) if each.number == number else each for each in devices]
         _write_registry(disk, places, changed)
@@ -263,12 +263,14 @@ class _Preparation:
                 for device in self._known.values()
                 if device.use is not DeviceUse.REMOVED
             )
-            raise DataDirectoryError(f"all devices are lost: {names}; mount them, and start again")
+            raise DataDirectoryError(
+                f"all devices are lost: {names}. Mount them and restart the server"
+            )
         highest = max([0, *self._known]) + sum(not self._has_number_0(path) for path in new)
         if highest > DEVICE_NUMBER_MAX:
             raise DataDirectoryError(
-                f"{new[-1]} would be device {highest} of this node; ids have room for "
-                f"{DEVICE_NUMBER_MAX}"
+                f"{new[-1]} would be device {highest} of this node, but the highest supported "
+                f"device number is {DEVICE_NUMBER_MAX}"
             )
         for path in new:
             self._check_new(path)
@@ -316,13 +318,13 @@ class _Preparation:
         except FileNotFoundError:
             if known is None or not known.device_id:
                 return False
-            self._lose(known, "there is no device.json: is it mounted?")
+            self._lose(known, "device.json is missing. Is the device mounted?")
             return True
         except DeviceError as error:
             if known is None:
                 raise DataDirectoryError(
-                    f"the device {path} can't be read ({error}); mount another one there, or take "
-                    "it out of storage.devices"
+                    f"the device {path} cannot be read ({error}). Mount another device there, or "
+                    "remove the path from storage.devices"
                 ) from error
             self._lose(known, str(error))
             return True
@@ -334,13 +336,13 @@ class _Preparation:
         known = self._known.get(number)
         if identity.node_id != self._node_id:
             raise DataDirectoryError(
-                f"the device {path} belongs to the node {identity.node_id}, this is "
-                f"{self._node_id or 'a new one'}; mount this node's device there, or take it out "
-                "of storage.devices"
+                f"the device {path} belongs to the node {identity.node_id}, but this node is "
+                f"{self._node_id or 'a new one'}. Mount this node's device there, or remove the "
+                "path from storage.devices"
             )
         if number in self._present:
             raise DataDirectoryError(
-                f"the device {path} is device {number}, which storage.devices names twice"
+                f"the device {path} is device {number}, which is listed twice in storage.devices"
             )
         is_of_before = known is not None and known.use is DeviceUse.REMOVED
         if known is None and self._before and self._before[0].device_id:  # A registry exists.
@@ -348,13 +350,13 @@ class _Preparation:
         if is_of_before and (known is None or known.device_id != identity.device_id):
             raise DataDirectoryError(
                 f"the device {path} belongs to the data directory that {self._places.root} was "
-                "restored from, and may have newer objects: name an empty one in storage.devices, "
-                "or none (RUCKET__STORAGE__DEVICES='[]')"
+                "restored from, and may have newer objects. List an empty device in "
+                "storage.devices, or no device (RUCKET__STORAGE__DEVICES='[]')"
             )
         if known is not None and known.device_id not in ("", identity.device_id):
             raise DataDirectoryError(
-                f"the device {path} says that it is device {number}, but that is "
-                f"{known.device_id} at {known.path}; take it out of storage.devices"
+                f"the device {path} identifies itself as device {number}, but that number belongs "
+                f"to {known.device_id} at {known.path}. Remove the path from storage.devices"
             )
         if known is not None and known.path != path:
             news = f"device {number} has moved from {known.path} to {path}"
@@ -436,7 +438,7 @@ class _Preparation:
         the case for the default device of a newly restored data directory.
         """
         if device.use is DeviceUse.DRAINED:
-            news = f"device {device.number} ({device.path}) was drained: it is removed"
+            news = f"device {device.number} ({device.path}) was drained and has been removed"
             self._news.append((logging.INFO, news))
             self._known[device.number] = replace(device, use=DeviceUse.REMOVED)
         if device.use in (DeviceUse.DRAINED, DeviceUse.REMOVED):
@@ -446,7 +448,9 @@ class _Preparation:
         try:
             identity = read_identity(self._disk, posixpath.join(device.path, IDENTITY_NAME))
         except (FileNotFoundError, DeviceError, CorruptionError) as error:
-            self._lose(device, f"it can't be read, and storage.devices doesn't name it ({error})")
+            self._lose(
+                device, f"the device is unreadable and is not listed in storage.devices ({error})"
+            )
         else:
             self._take(device.path, identity)
         return True
@@ -478,6 +482,6 @@ class _Preparation:
 
 def _unusable(path: str, error: DeviceError | StorageFullError) -> DataDirectoryError:
     return DataDirectoryError(
-        f"the device {path} can't be used: {error}; give storage.devices a directory that this "
-        "user may write"
+        f"the device {path} can't be used: {error}. List a directory in storage.devices that this "
+        "user can write to"
     )

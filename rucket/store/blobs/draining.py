@@ -160,7 +160,7 @@ class DeviceDrain:
 
     def _leave(self, what: str, why: str) -> None:
         self._left_count += 1
-        _logger.error("draining device %d: %s can't be moved: %s", self._number, what, why)
+        _logger.error("draining device %d: cannot move %s: %s", self._number, what, why)
 
     @contextmanager
     def _changing(self) -> Iterator[None]:

@@ -363,7 +363,9 @@ class FileBlobReader:
         tail = file.read_at(tail_offset, file_size_bytes - tail_offset)
         footer = decode_footer(tail, path)
         if footer.blob_id != blob_id or footer.file_size_bytes > file_size_bytes:
-            raise CorruptionError(path, "it is another blob than its name says, or cut short")
+            raise CorruptionError(
+                path, "the file is truncated, or contains a different blob than its name indicates"
+            )
         self.size_bytes = footer.data_size_bytes
         checks = decode_checks(self._read_checks(footer, tail), footer, path)
         self._blocks = VerifiedBlocks(

@@ -214,7 +214,7 @@ class LateSync:
         with self._lock:
             self._failure = error
         _logger.error(
-            "a sync failed: a power cut may damage %d acknowledged blobs: %s",
+            "a sync failed, so a power loss may damage %d acknowledged blobs: %s",
             self.unsynced_blob_count,
             error,
         )

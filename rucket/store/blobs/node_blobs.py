@@ -233,7 +233,9 @@ class NodeBlobs(Blobs):
         """See `CopyStore.lost_devices`."""
         for number, device in self._devices.items():
             if not self._is_closed(number) and not self._is_there(number):
-                self._marks.put_up(number, Mark.LOST, device.path, "its identity file is gone")
+                self._marks.put_up(
+                    number, Mark.LOST, device.path, "the device's identity file is missing"
+                )
         return frozenset(each for each in self._devices if self._marks.has(each, Mark.LOST))
 
     def head_of(self, blob_id: BlobId, size_bytes: int) -> BlobHead | None:
@@ -371,7 +373,9 @@ class NodeBlobs(Blobs):
             if self._is_closed(number):
                 continue
             if self._free(number) < size_bytes + COPIES_LEAVE_BYTES or number in self._full:
-                full = full or StorageFullError(f"{device.path} has no room for copies of others")
+                full = full or StorageFullError(
+                    f"{device.path} has no free space for replicas from other nodes"
+                )
                 continue
             # A fast peer can send more than the margin before the free space is measured again.
             asked_s, free_bytes = self._free_bytes[number]
@@ -385,8 +389,8 @@ class NodeBlobs(Blobs):
         if full is not None:
             raise full
         raise DeviceUnavailableError(
-            f"no device takes a replica of blob {blob_id.hex()}: its devices have failed, are "
-            "lost or are draining"
+            f"no device can store a replica of blob {blob_id.hex()}: all devices of this node are "
+            "failed, lost or draining"
         )
 
     def _write_order(self, blob_id: BlobId) -> Iterator[int]:
@@ -442,8 +446,8 @@ class NodeBlobs(Blobs):
         if full is not None:
             raise full
         raise DeviceUnavailableError(
-            f"no device takes blobs of {what}: all have failed or are lost. Repair or replace "
-            "one, and restart the server"
+            f"no device can store blobs of {what}: all devices are failed or lost. Repair or "
+            "replace a device and restart the server"
         )
 
     def _candidates(self, numbers: set[int]) -> list[Candidate]:
@@ -488,7 +492,7 @@ class NodeBlobs(Blobs):
         self._free(number)
         if number in self._full:
             path = self._devices[number].path
-            raise StorageFullError(f"{path}: the remaining room is reserved for removals")
+            raise StorageFullError(f"{path}: the remaining space is reserved for deletions")
 
     def note_trouble(self, number: int, error: DeviceError | FileNotFoundError) -> None:
         """Flags a device as failed or lost after a write error, for all processes of the node.
@@ -533,7 +537,9 @@ class NodeBlobs(Blobs):
         trouble: CorruptionError | DeviceError | None = None
         for number in numbers:
             if number != first and self._is_silent(number):
-                trouble = trouble or DeviceHangsError(f"device {number}, which may have it, hangs")
+                trouble = trouble or DeviceHangsError(
+                    f"device {number}, which may hold the blob, is not responding"
+                )
                 continue
             try:
                 reader = self._devices[number].blobs.open(blob_id)
@@ -563,7 +569,7 @@ class NodeBlobs(Blobs):
         path = self._devices[number].path
         self._marks.put_up(number, Mark.LOST, path, str(error))
         unavailable = DeviceUnavailableError(
-            f"device {number} ({path}) is lost: mount it and start the server again"
+            f"device {number} ({path}) is lost. Mount the device and restart the server"
         )
         unavailable.__cause__ = error
         return unavailable
@@ -676,7 +682,9 @@ class _DeviceWriter(BlobWriter):
 
     def _failure(self, error: DeviceError | FileNotFoundError) -> DeviceUnavailableError:
         self._blobs.note_trouble(self._number, error)
-        return DeviceUnavailableError(f"device {self._number} failed while a blob was written")
+        return DeviceUnavailableError(
+            f"device {self._number} failed while a blob was being written"
+        )
 
     @override
     def abort(self) -> None:

@@ -125,7 +125,7 @@ class DeviceRescue:
                     if not blob_id.startswith(prefixes) and self._is_named(blob_id):
                         yield blob_id
         except (DeviceError, FileNotFoundError) as error:
-            self._leave("blobs that it had from other devices", error)
+            self._leave("blobs that were moved here from other devices", error)
 
     def _is_named(self, blob_id: BlobId) -> bool:
         return any(True for _ in self._named_blobs(blob_id))
@@ -133,7 +133,7 @@ class DeviceRescue:
     def _leave(self, what: str, why: Exception) -> None:
         self._left_count += 1
         _logger.error(
-            "failed device %d: %s can't be copied to other devices: %s", self._number, what, why
+            "failed device %d: cannot copy %s to other devices: %s", self._number, what, why
         )
 
     def _leave_blob(self, blob_id: BlobId, why: Exception) -> None:

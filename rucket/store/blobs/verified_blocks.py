@@ -117,7 +117,7 @@ class VerifiedBlocks:
             CorruptionError: The data is truncated or has a checksum mismatch.
         """
         if len(data) != end - first:
-            raise CorruptionError(self._name, f"it ends at byte {first + len(data)}")
+            raise CorruptionError(self._name, f"the data is truncated at byte {first + len(data)}")
         block = self._block_size_bytes
         if end - first <= block:
             if data and crc32c(data) != self._checks[first // block]:
@@ -132,4 +132,4 @@ class VerifiedBlocks:
         return data[offset - first : offset - first + size_bytes]
 
     def _refuse(self, number: int) -> None:
-        raise CorruptionError(self._name, f"the check of block {number} doesn't fit")
+        raise CorruptionError(self._name, f"checksum mismatch in block {number}")

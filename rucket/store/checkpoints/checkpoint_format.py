@@ -101,10 +101,10 @@ def decode_header(data: bytes, name: str) -> CheckpointHeader:
         CorruptionError: The header is corrupt.
     """
     if len(data) < HEADER_SIZE_BYTES or not data.startswith(_HEADER_MAGIC):
-        raise CorruptionError(name, "it doesn't begin with the header of a checkpoint")
+        raise CorruptionError(name, "the checkpoint header is missing")
     _, format_version, _, _, position, hlc = _HEADER.unpack_from(data)
     if _CRC.unpack_from(data, _HEADER.size)[0] != crc32c(data[: _HEADER.size]):
-        raise CorruptionError(name, "the check of its header doesn't fit")
+        raise CorruptionError(name, "checksum mismatch in the header")
     if format_version != CHECKPOINT_FORMAT_VERSION:
         raise unknown_format(name, format_version, [CHECKPOINT_FORMAT_VERSION])
     return CheckpointHeader(position, hlc)
@@ -135,7 +135,7 @@ def decode_frame_header(data: bytes, name: str) -> FrameHeader | None:
     if data.startswith(_TRAILER_MAGIC):
         return None
     if len(data) < FRAME_HEADER_SIZE_BYTES or not data.startswith(_FRAME_MAGIC):
-        raise CorruptionError(name, "there is no frame where one has to be")
+        raise CorruptionError(name, "an expected frame is missing")
     _, size_bytes, row_count, chain = _FRAME.unpack_from(data)
     (crc,) = _CRC.unpack_from(data, _FRAME.size)
     return FrameHeader(size_bytes, row_count, chain, crc, crc32c(data[: _FRAME.size]))
@@ -149,7 +149,7 @@ def decode_rows(header: FrameHeader, payload: bytes, name: str) -> list[TableRow
         CorruptionError: The frame is corrupt.
     """
     if crc32c(payload, header.header_crc) != header.crc:
-        raise CorruptionError(name, "the check of a frame doesn't fit")
+        raise CorruptionError(name, "checksum mismatch in a frame")
     rows: list[TableRow] = []
     offset = 0
     try:
@@ -170,9 +170,9 @@ def decode_rows(header: FrameHeader, payload: bytes, name: str) -> list[TableRow
                 )
             )
     except (struct.error, ValueError) as error:
-        raise CorruptionError(name, f"a frame holds no rows: {error}") from error
+        raise CorruptionError(name, f"the rows of a frame cannot be decoded: {error}") from error
     if offset != len(payload) or len(rows) != header.row_count:
-        raise CorruptionError(name, "a frame doesn't hold the rows it says")
+        raise CorruptionError(name, "the rows of a frame do not match the frame header")
     return rows
 
 
@@ -183,8 +183,8 @@ def decode_trailer(data: bytes, name: str) -> Trailer:
         CorruptionError: The trailer is corrupt.
     """
     if len(data) != TRAILER_SIZE_BYTES or not data.startswith(_TRAILER_MAGIC):
-        raise CorruptionError(name, "it doesn't end with the trailer of a checkpoint")
+        raise CorruptionError(name, "the checkpoint trailer is missing")
     _, chain, frame_count, row_count = _TRAILER.unpack_from(data)
     if _CRC.unpack_from(data, _TRAILER.size)[0] != crc32c(data[: _TRAILER.size]):
-        raise CorruptionError(name, "the check of its trailer doesn't fit")
+        raise CorruptionError(name, "checksum mismatch in the trailer")
     return Trailer(chain, frame_count, row_count)

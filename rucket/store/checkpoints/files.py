@@ -175,7 +175,7 @@ def _read(file: File, path: str, pace: Pace) -> Iterator[list[TableRow]]:
             break
         end = offset + FRAME_HEADER_SIZE_BYTES + header.payload_size_bytes
         if header.chain != chain or end > file_size_bytes:
-            raise CorruptionError(path, f"the frame at byte {offset} doesn't belong there")
+            raise CorruptionError(path, f"unexpected frame at byte {offset}")
         payload = file.read_at(offset + FRAME_HEADER_SIZE_BYTES, header.payload_size_bytes)
         rows = decode_rows(header, payload, path)
         pace(end - offset)
@@ -185,7 +185,7 @@ def _read(file: File, path: str, pace: Pace) -> Iterator[list[TableRow]]:
         yield rows
     trailer = decode_trailer(file.read_at(offset, file_size_bytes - offset), path)
     if trailer != Trailer(chain, frame_count, row_count):
-        raise CorruptionError(path, "its trailer is that of another checkpoint")
+        raise CorruptionError(path, "the trailer belongs to another checkpoint")
 
 
 def verify_checkpoint(disk: Disk, path: str, pace: Pace = no_pace) -> None:

@@ -56,7 +56,8 @@ def forget_checkpoints_after(disk: Disk, directory: str, position: int) -> None:
     lost = [each for each in list_checkpoints(disk, directory) if each.position > position]
     for checkpoint in lost:
         _logger.warning(
-            "checkpoint %s shows records that the log has lost: it is removed", checkpoint.path
+            "removing checkpoint %s, because it includes records that the log has lost",
+            checkpoint.path,
         )
         disk.remove(checkpoint.path)
     if lost:
@@ -101,7 +102,7 @@ class CheckpointKeeper:
     def _take_room(self, size_bytes: int) -> None:
         if free_beyond_reserve(self._disk, self._directory) < 0:
             raise StorageFullError(
-                f"{self._directory}: the remaining room is reserved for removals"
+                f"{self._directory}: the remaining space is reserved for deletions"
             )
         self._pace(size_bytes)
 
@@ -124,7 +125,7 @@ class CheckpointKeeper:
         try:
             verify_checkpoint(self._disk, path, self._pace)
         except (CorruptionError, UnknownFormatError) as error:
-            _logger.error("a checkpoint can't be used: %s; it is kept as *.damaged", error)  # noqa: TRY400 -- the message says it all
+            _logger.error("a checkpoint is unusable: %s. The file is kept as *.damaged", error)  # noqa: TRY400 -- the message says it all
             self._disk.rename(path, path + DAMAGED_SUFFIX)
             self._disk.sync_directory(self._directory)
             return False

@@ -50,7 +50,7 @@ def replace_index(disk: Disk, index_path: str) -> None:
     directory = posixpath.dirname(index_path)
     unfinished = unfinished_path(index_path)
     if posixpath.basename(unfinished) + "-wal" in disk.list_directory(directory):
-        raise CorruptionError(unfinished, "SQLite's WAL is still beside it")
+        raise CorruptionError(unfinished, "SQLite's WAL file still exists next to the database")
     with closing(disk.open(unfinished)) as file:
         file.sync_data()
     disk.rename(unfinished, posixpath.join(directory, _FINISHED))

@@ -74,7 +74,7 @@ def checked_attachment(table: Table, key: bytes, stored_value: bytes, stored: by
 
 def missing_attachment(table: Table, key: bytes) -> CorruptRowError:
     """Returns the error for a row whose separately stored attachment is missing."""
-    return _corrupt_row(table, key, "has an attachment that isn't there")
+    return _corrupt_row(table, key, "refers to a missing attachment")
 
 
 def _checked(table: Table, key: bytes, binding: bytes, stored: bytes, seed: int) -> bytes:
@@ -88,9 +88,9 @@ def _checked(table: Table, key: bytes, binding: bytes, stored: bytes, seed: int)
         check = crc32c(content, crc32c(key + binding, seed)) ^ len(key)
         fits = _CRC.unpack_from(stored, len(content))[0] == check
     except (TypeError, struct.error):
-        raise _corrupt_row(table, key, "is no row that was written") from None
+        raise _corrupt_row(table, key, "is malformed") from None
     if not fits or not isinstance(key, bytes):
-        raise _corrupt_row(table, key, "has a check that doesn't fit")
+        raise _corrupt_row(table, key, "has a checksum mismatch")
     return content
 
 

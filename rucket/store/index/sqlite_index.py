@@ -91,14 +91,16 @@ class _SqliteErrors:
         """Raises the translation of a SQLite error. Returns normally for any other error."""
         path = self._path
         if isinstance(error, apsw.FullError):
-            raise StorageFullError(f"no room left for {path}: free or add space") from error
+            raise StorageFullError(
+                f"no space left for {path}. Free up or add disk space"
+            ) from error
         if isinstance(
             error, apsw.CorruptError | apsw.NotADBError | apsw.SQLError | apsw.TooBigError
         ):
             # The statements are fixed and valid, so an SQLError means that a table is missing.
             raise CorruptionError(path, str(error)) from error
         if isinstance(error, UnicodeDecodeError):
-            raise CorruptionError(path, "a row has text where there are only bytes") from error
+            raise CorruptionError(path, "a row contains text instead of bytes") from error
         if isinstance(error, apsw.IOError | apsw.ReadOnlyError | apsw.CantOpenError):
             raise DeviceError(f"{path}: {error}") from error
 
@@ -173,7 +175,7 @@ class SqliteIndexReader(IndexReader):
         """
         try:
             problems = [
-                f"t{table} has a key that isn't bytes, where no search finds it"
+                f"t{table} has a key of a non-binary type, which lookups cannot find"
                 for table in Table
                 if self._connection.execute(_BEFORE_BYTES[table]).get is not None
             ]
@@ -197,7 +199,9 @@ class SqliteIndexReader(IndexReader):
         ((count, named_count),) = self._connection.execute(query)
         if count == named_count:
             return []
-        return [f"there are {count} attachments apart, but rows name {named_count}"]
+        return [
+            f"there are {count} separately stored attachments, but the rows reference {named_count}"
+        ]
 
     @override
     def snapshot(self) -> _Snapshots:
@@ -456,7 +460,7 @@ def _places_view(roots: dict[str, int]) -> str:
 def _check_format(connection: apsw.Connection, path: str) -> None:
     format_version = connection.pragma("user_version")
     if connection.pragma("application_id") != _APPLICATION_ID or not format_version:
-        raise CorruptionError(path, "it is a database, but not an index of Rucket")
+        raise CorruptionError(path, "the file is a database, but not a Rucket index")
     known = range(_OLDEST_FORMAT_VERSION, INDEX_FORMAT_VERSION + 1)
     if format_version not in known:
         raise unknown_format(path, format_version, known)
@@ -467,7 +471,7 @@ def _check_format(connection: apsw.Connection, path: str) -> None:
     ]
     has_later = len(roots) > len(first)
     if not first.items() <= roots.items() or views != ([_places_view(roots)] if has_later else []):
-        raise CorruptionError(path, "its tables aren't where they were made")
+        raise CorruptionError(path, "the tables are not at their original locations")
     for name in roots.keys() - first.keys():
         number = int(name.removeprefix("t"))
         # A newer version creates its tables at startup, but leaves them empty until the upgrade is

@@ -105,11 +105,11 @@ def decode_segment_header(block: bytes, name: str) -> SegmentHeader:
         CorruptionError: The header is corrupt.
     """
     if len(block) < _SEGMENT_HEADER.size + _CRC.size or not block.startswith(_SEGMENT_MAGIC):
-        raise CorruptionError(name, "it doesn't begin with the header of a log segment")
+        raise CorruptionError(name, "the log segment header is missing")
     _, format_version, _, number, first, salt, end, chain = _SEGMENT_HEADER.unpack_from(block)
     (crc,) = _CRC.unpack_from(block, _SEGMENT_HEADER.size)
     if crc != crc32c(block[: _SEGMENT_HEADER.size]):
-        raise CorruptionError(name, "the check of its header doesn't fit")
+        raise CorruptionError(name, "checksum mismatch in the header")
     if format_version not in _KNOWN_FORMAT_VERSIONS:
         raise unknown_format(name, format_version, _KNOWN_FORMAT_VERSIONS)
     return SegmentHeader(number, first, salt, end, chain, format_version)
@@ -136,7 +136,7 @@ class CheckedFrame(NamedTuple):
         first = self.first_sequence_number
         entries = _decode_records(self.payload, first)
         if entries is None or first + len(entries) - 1 != self.last_sequence_number or not entries:
-            detail = f"the frame of record {first} is whole, but its records can't be told apart"
+            detail = f"the frame of record {first} is complete, but its records cannot be parsed"
             raise CorruptionError("the log", detail)
         return Frame(
             first, self.synced_sequence_number, self.chain, self.crc, self.size_bytes, entries

@@ -167,18 +167,24 @@ def _check_segment(check: LogCheck, reading: SegmentReading) -> None:
     if check.segment_count == 0:
         check.first_sequence_number = first
     elif first != check.last_sequence_number + 1:
-        detail = f"it begins with record {first}, after record {check.last_sequence_number}"
+        detail = (
+            f"the segment starts at record {first}, but the previous record is "
+            f"{check.last_sequence_number}"
+        )
         check.problems.append((reading.name, detail))
     check.last_sequence_number = first - 1
     for _, frame in reading.frames:
         for entry in frame.entries:
             if entry.hlc <= check.last_hlc:
-                detail = f"the stamp of record {entry.sequence_number} isn't after that before it"
+                detail = (
+                    f"the timestamp of record {entry.sequence_number} is not later than that of "
+                    "the previous record"
+                )
                 check.problems.append((reading.name, detail))
             try:
                 decode_command(entry.payload)
             except (MalformedCommandError, UnknownFormatError) as error:
-                detail = f"record {entry.sequence_number} is no command: {error}"
+                detail = f"record {entry.sequence_number} is not a valid command: {error}"
                 check.problems.append((reading.name, detail))
             check.last_hlc = entry.hlc
             check.last_sequence_number = entry.sequence_number
@@ -233,7 +239,7 @@ def read_entries(disk: Disk, directory: str, after: int) -> Iterator[Sequence[Lo
             first = position
     if headers and headers[first][1].first_sequence_number > after + 1:
         begin = headers[first][1].first_sequence_number
-        raise CorruptionError(directory, f"it begins with record {begin}, not with {after + 1}")
+        raise CorruptionError(directory, f"the log starts at record {begin} instead of {after + 1}")
     for position in range(first, len(headers)):
         name, _ = headers[position]
         successor = headers[position + 1][1] if position + 1 < len(headers) else None

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
     from rucket.store.wal.frame import CheckedFrame, Frame, SegmentHeader
 
-_ADVICE = "rucket repair log says what can be kept"
+_ADVICE = "run rucket repair log to see which records can be kept"
 
 
 class SegmentEnd(NamedTuple):
@@ -109,7 +109,8 @@ def check_frames(
     ):
         raise CorruptionError(
             name,
-            f"the next segment says that it ends at byte {successor.previous_end}; {_ADVICE}",
+            "according to the next segment, this segment should end at byte "
+            f"{successor.previous_end}; {_ADVICE}",
         )
     yield None, end
 
@@ -118,11 +119,12 @@ def _refuse_damage(
     name: str, data: bytes, end: SegmentEnd, salt: int, successor: SegmentHeader | None
 ) -> None:
     missing = end.last_sequence_number + 1
-    where = f"record {missing}, at byte {end.offset}, can't be read"
+    where = f"record {missing} at byte {end.offset} can't be read"
     if successor is not None:
         raise CorruptionError(
             name,
-            f"{where}, but the log goes on after it: it was acknowledged and is lost; {_ADVICE}",
+            f"{where}, but later records exist, which means that it was acknowledged and is lost; "
+            f"{_ADVICE}",
         )
     view, offset = memoryview(data), end.offset
     while (offset := find_frame(data, offset)) >= 0:
@@ -130,9 +132,9 @@ def _refuse_damage(
         if later is not None and later.synced_sequence_number >= missing:
             raise CorruptionError(
                 name,
-                f"{where}, but the frame at byte {offset} says that records up to "
-                f"{later.synced_sequence_number} were durable: it was acknowledged and is lost; "
-                f"{_ADVICE}",
+                f"{where}, but the frame at byte {offset} shows that records up to "
+                f"{later.synced_sequence_number} were durable, which means that it was "
+                f"acknowledged and is lost; {_ADVICE}",
             )
         offset += BLOCK_SIZE_BYTES
 
@@ -146,5 +148,5 @@ def check_succession(names: Sequence[str], headers: Sequence[SegmentHeader]) -> 
     for name, header, successor in zip(names, headers, headers[1:], strict=False):
         if successor.segment_number != header.segment_number + 1:
             raise CorruptionError(
-                name, f"segment {header.segment_number + 1} is missing after it; {_ADVICE}"
+                name, f"the following segment {header.segment_number + 1} is missing; {_ADVICE}"
             )

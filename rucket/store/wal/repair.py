@@ -182,7 +182,9 @@ def records_of(disk: Disk, directory: str, frames: Iterable[FoundFrame]) -> Iter
             view, salt = memoryview(data), decode_segment_header(data[:BLOCK_SIZE_BYTES], name).salt
         frame = decode_frame(view, found.offset, salt)
         if frame is None or frame.first_sequence_number != found.first_sequence_number:
-            raise CorruptionError(name, f"the frame at byte {found.offset} has just been readable")
+            raise CorruptionError(
+                name, f"the frame at byte {found.offset} was readable a moment ago"
+            )
         yield frame
 
 

@@ -159,8 +159,8 @@ class LogTail:
                 return self._next_frame(segment)
             raise CorruptionError(
                 segment.name,
-                f"record {segment.last_sequence_number + 1}, at byte {segment.offset}, can't be "
-                "read, but it was committed",
+                f"the committed record {segment.last_sequence_number + 1} at byte "
+                f"{segment.offset} is unreadable",
             )
         segment.offset += frame.size_bytes
         segment.chain = frame.crc
@@ -184,7 +184,8 @@ class LogTail:
         # After a snapshot install, the node has a different WAL.
         if ends != (segment.offset, segment.chain) and not self._has_moved(segment):
             raise CorruptionError(
-                segment.name, f"the next segment says that it ends at byte {ends[0]}"
+                segment.name,
+                f"according to the next segment, this segment should end at byte {ends[0]}",
             )
         try:
             successor = self._open(segment_name(segment.following.segment_number))

@@ -203,7 +203,7 @@ class Wal(Log):
         except OperatingError as error:
             # No writer is waiting yet. The writer that needs the segment will hit the error again.
             self._no_spare_until_s = self._clock.monotonic_s() + _SPARE_RETRY_S
-            _logger.warning("no spare log segment could be made: %s", error)
+            _logger.warning("cannot create a spare log segment: %s", error)
 
     def _prepare_spare_in_time(self) -> None:
         """Starts creating the next segment in the background, so that writers need not wait.
@@ -228,7 +228,8 @@ class Wal(Log):
             len(self._pending) >= PENDING_ENTRY_COUNT_MAX or size_bytes > PENDING_SIZE_BYTES_MAX
         ):
             raise OverloadedError(
-                f"{len(self._pending)} commands, {self._pending_size_bytes} bytes, wait for the log"
+                f"{len(self._pending)} commands ({self._pending_size_bytes} bytes) are waiting "
+                "for the log"
             )
         self._pending.append(payload)
         self._pending_size_bytes = size_bytes
@@ -497,8 +498,8 @@ class Wal(Log):
         if firsts[0] > after + 1:
             raise CorruptionError(
                 self._directory,
-                f"it begins with record {firsts[0]}, but the index needs it from {after + 1} on: "
-                "restore both from a backup",
+                f"the log starts at record {firsts[0]}, but the index needs the records from "
+                f"{after + 1} onward. Restore both from a backup",
             )
         for position in range(bisect_right(firsts, after + 1) - 1, len(firsts)):
             header, _ = self._segments[position]
@@ -566,7 +567,7 @@ class Wal(Log):
 
 def _failed(error: OperatingError) -> LogFailedError:
     failure = LogFailedError(
-        f"the log can't be written ({error}); the node recovers from what is on disk"
+        f"cannot write the log ({error}). The node will recover from the data on disk"
     )
     failure.__cause__ = error
     return failure

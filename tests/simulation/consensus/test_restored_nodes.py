@@ -153,7 +153,7 @@ def test_an_earlier_state_of_a_voter_doesnt_vote(
     run_scenario(seed, _restore_a_voter)
 
     said = [record.getMessage() for record in caplog.records]
-    assert any("is an earlier state of this node's journal" in each for each in said)
+    assert any("is an earlier state of this node's Raft log" in each for each in said)
 
 
 def test_what_was_heard_of_voters_outlives_a_restart() -> None:
@@ -230,7 +230,10 @@ def test_who_has_lost_its_journal_founds_no_cluster_with_new_nodes() -> None:
 
         assert not any(node.log.members for node in cluster.nodes.values())
         for node in cluster.nodes.values():
-            assert f"{last.name} belonged to one and lost its journal" in node.log.view().trouble
+            assert (
+                f"{last.name} belonged to a cluster and lost its Raft log"
+                in node.log.view().trouble
+            )
         assert _value(last, "x") == "10"
 
     run_scenario(0, scenario)

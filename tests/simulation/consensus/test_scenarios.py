@@ -364,7 +364,9 @@ def test_a_cluster_that_cant_begin_says_who_is_missing() -> None:
         second.start()
         await tasks.sleep(10.0)
 
-        with pytest.raises(MajorityLostError, match=r"2 of 3 .* begins with all of them: .* c$"):
+        with pytest.raises(
+            MajorityLostError, match=r"2 of 3 .* a new cluster requires all nodes\. .* c$"
+        ):
             await first.store.read_barrier()
 
     run_scenario(0, scenario)
@@ -384,9 +386,11 @@ def test_a_node_says_in_its_log_why_it_answers_nobody(caplog: pytest.LogCaptureF
     run_scenario(0, scenario)
 
     said = [record.getMessage() for record in caplog.records]
-    refused, answered = (each for each in said if each.startswith("requests are"))
+    refused, answered = (
+        each for each in said if each.startswith(("requests are", "serving requests"))
+    )
     assert "503: the cluster has no leader: 1 of 3 voters can be reached, 2 needed" in refused
-    assert "answered again" in answered
+    assert "serving requests again" in answered
 
 
 def test_a_node_that_starts_without_a_leader_is_never_ready() -> None:
@@ -447,7 +451,7 @@ def test_a_node_says_that_its_journal_is_another_clusters(
     run_scenario(0, scenario)
 
     said = [record.getMessage() for record in caplog.records]
-    assert any("keep the old one" in each for each in said)
+    assert any("Keep the old directory" in each for each in said)
 
 
 async def _lose_a_vote(cluster: Cluster, tasks: SimulatedTasks) -> None:

@@ -67,7 +67,7 @@ def test_nothing_is_changed_without_a_yes(
     ran = command_line.run("repair", "log", "-d", str(data_dir), *arguments)
 
     assert (ran.exit_code, _log(data_dir)) == (1, before)
-    assert f"record {number}, at byte" in ran.output
+    assert f"record {number} at byte" in ran.output
     assert f"kept      records {number + 1} to 71" in ran.output
     assert "no record is given up that the index doesn't show" in ran.output
     assert "--yes does it" in ran.output

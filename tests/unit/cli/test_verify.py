@@ -68,7 +68,7 @@ def test_verify_names_what_is_damaged_and_what_repairs_it(
 
     assert (text.exit_code, ran.exit_code) == (1, 1)
     assert f"PROBLEM         blobs: blob {blob_id}: " in text.output
-    assert "the check of block 0 doesn't fit" in text.output
+    assert "checksum mismatch in block 0" in text.output
     document = json.loads(ran.output)
     assert not document["is_clean"]
     assert [problem["area"] for problem in document["problems"]] == ["blobs"]
@@ -78,9 +78,9 @@ def test_verify_names_what_is_damaged_and_what_repairs_it(
 @pytest.mark.parametrize(
     ("lost", "detail"),
     [
-        ("wal/0000000002.wal", "it begins with record"),
+        ("wal/0000000002.wal", "starts at record"),
         ("rucket.json", "it is missing"),
-        ("keys/sealing.key", "it doesn't open with this node's sealing key"),
+        ("keys/sealing.key", "decryption with this node's sealing key failed"),
     ],
 )
 def test_verify_notices_files_that_are_missing(
@@ -272,7 +272,7 @@ def test_verify_looks_at_segments_and_maps(command_line: CommandLine, data_dir: 
     assert (clean.exit_code, damaged.exit_code) == (0, 1)
     assert json.loads(clean.output)["figures"]["segments"]["segments"] == 1
     assert json.loads(clean.output)["figures"]["blobs"]["orphans"] == 2
-    assert "it is no map of moved blobs" in damaged.output
+    assert "the file is not a relocation map" in damaged.output
 
 
 def test_inspect_blob_verifies_every_block(

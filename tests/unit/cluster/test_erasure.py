@@ -83,5 +83,5 @@ def test_fewer_nodes_have_fewer_fragments(node_count: int, profile: str | None) 
 @pytest.mark.parametrize("text", ["8", "8+1", "+", "eight+4", "17+4", "8+4+2"])
 def test_what_is_no_profile_is_refused(text: str) -> None:
     """With an example."""
-    with pytest.raises(ValueError, match=r"write 8\+4"):
+    with pytest.raises(ValueError, match=r"such as 8\+4"):
         parse_profile(text)

@@ -21,18 +21,18 @@ LOST_ITS_JOURNAL = Greeting("f/1", (), 7, had_data=True)
         pytest.param([EMPTY, ANOTHER], "a/1", "", id="all are new"),
         pytest.param([EMPTY], "", "", id="one is awaited"),
         pytest.param([EMPTY, WITH_DATA], "c/1", "", id="one was a server on its own"),
-        pytest.param([WITH_DATA, ALSO_WITH_DATA], "", "keep the old ones", id="two were"),
+        pytest.param([WITH_DATA, ALSO_WITH_DATA], "", "keep the old directories", id="two were"),
         pytest.param(
             [EMPTY, LOST],
             "",
-            "e belonged to one and lost its journal",
+            "e belonged to a cluster and lost its Raft log",
             id="one has lost its cluster",
         ),
         pytest.param(
-            [LOST], "", "e belonged to one and lost its journal", id="nobody else is there"
+            [LOST], "", "e belonged to a cluster and lost its Raft log", id="nobody else is there"
         ),
         pytest.param(
-            [EMPTY, LOST_ITS_JOURNAL], "", "f belonged to one", id="one has lost its journal"
+            [EMPTY, LOST_ITS_JOURNAL], "", "f belonged to a cluster", id="one has lost its journal"
         ),
         pytest.param([LOST, WITH_DATA], "c/1", "", id="another one was recovered"),
     ],

@@ -101,7 +101,7 @@ def test_nothing_is_set_aside_that_nobody_has_found_damaged(directory: DataDirec
 def test_a_server_on_its_own_is_refused_as_ever() -> None:
     """Nobody could fill it, and the message says what repairs it."""
     with pytest.raises(CorruptionError, match="repair") as refused, finding_damage(is_member=False):
-        raise CorruptionError("the log", "rucket repair log says what can be kept")
+        raise CorruptionError("the log", "run rucket repair log to see which records can be kept")
     assert not isinstance(refused.value, DamagedMetadataError)
 
 

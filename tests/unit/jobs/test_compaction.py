@@ -60,7 +60,7 @@ def test_a_device_that_vanishes_meanwhile_is_a_failed_one() -> None:
 
     async def run() -> float:
         paced = PacedCompaction(AsyncioTasks(1), [_Vanished(), _Device(70)], 100)
-        with pytest.raises(DeviceError, match="vanished"):
+        with pytest.raises(DeviceError, match="disappeared"):
             await paced.step()
         return await paced.step()
 

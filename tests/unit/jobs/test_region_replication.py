@@ -175,7 +175,7 @@ def test_a_region_of_another_release_is_told_nothing() -> None:
     assert note is not None
     state = decode_state(note)
     assert state.state == "refused"
-    assert "bring both to the same release" in state.reason
+    assert "Run the same release in both regions" in state.reason
     assert not ports.known
 
 

@@ -101,7 +101,7 @@ def test_a_damaged_blob_is_reported_and_moved_into_quarantine(
     report = json.loads(scrub.shelf.reports[damaged])
     assert [user["key"] for user in report["used_by"]] == ["folder/damaged", "shares it"]
     assert report["blob_id"] == damaged.hex()
-    assert "upload the object again" in report["advice"]
+    assert "Upload the object again" in report["advice"]
     errors = [record.message for record in caplog.records if record.levelname == "ERROR"]
     assert "bucket/folder/damaged, bucket/shares it" in errors[0]
     assert f"moved to quarantine/{damaged.hex()}" in errors[0]
@@ -117,7 +117,7 @@ def test_a_member_of_several_has_a_damaged_blob_replaced_at_once() -> None:
     scrub.cycle()
 
     assert scrub.replaced == [damaged]
-    assert "another replica" in json.loads(scrub.shelf.reports[damaged])["advice"]
+    assert "fetch a new replica" in json.loads(scrub.shelf.reports[damaged])["advice"]
 
 
 def test_a_blob_in_quarantine_is_reported_again_in_every_cycle(
@@ -132,7 +132,7 @@ def test_a_blob_in_quarantine_is_reported_again_in_every_cycle(
     scrub.cycle()
 
     assert scrub.watcher.kinds == ["blob_corrupt", "blob_missing"]
-    assert "it is in quarantine" in caplog.text
+    assert "the file was quarantined" in caplog.text
 
 
 def test_a_blob_that_is_missing_is_a_finding() -> None:

@@ -78,38 +78,44 @@ def test_every_row_of_every_table_can_be_taken_apart(index: FakeIndex) -> None:
 @pytest.mark.parametrize(
     ("damage", "problem"),
     [
-        (_drop_first(Table.BUCKETS_BY_OWNER), "BUCKETS: it isn't among the buckets of its owner"),
-        (_drop_first(Table.BUCKETS), "BUCKETS_BY_OWNER: it names a bucket that isn't there"),
-        (_drop_first(Table.BUCKET_STATISTICS), "BUCKETS: its counters are missing"),
-        (_drop_first(Table.BUCKET_STATISTICS), "UPLOADS: there are no counters of its bucket 1"),
-        (_drop_first(Table.USERS), "ACCESS_KEYS: its user isn't there"),
-        (_drop_first(Table.USERS), "USER_ATTRIBUTES: it names a user who isn't there"),
+        (
+            _drop_first(Table.BUCKETS_BY_OWNER),
+            "BUCKETS: the bucket is missing from its owner's bucket list",
+        ),
+        (
+            _drop_first(Table.BUCKETS),
+            "BUCKETS_BY_OWNER: the row refers to a bucket that does not exist",
+        ),
+        (_drop_first(Table.BUCKET_STATISTICS), "BUCKETS: the bucket's counters are missing"),
+        (_drop_first(Table.BUCKET_STATISTICS), "UPLOADS: the counters of bucket 1 are missing"),
+        (_drop_first(Table.USERS), "ACCESS_KEYS: the access key's user does not exist"),
+        (_drop_first(Table.USERS), "USER_ATTRIBUTES: the row refers to a user who does not exist"),
         (
             _drop_first(Table.ACCESS_KEYS),
-            "USER_ATTRIBUTES: it names an access key that isn't there",
+            "USER_ATTRIBUTES: the row refers to an access key that does not exist",
         ),
         (
             _drop_first(Table.USER_ATTRIBUTES),
-            "ACCESS_KEYS: it isn't among the access keys of its user",
+            "ACCESS_KEYS: the access key is missing from its user's key list",
         ),
         (
             lambda index: index.delete(Table.META, NEXT_BUCKET_ID),
-            "BUCKETS: there are buckets, but the next bucket id is missing",
+            "BUCKETS: buckets exist, but the next bucket ID is missing",
         ),
-        (_drop_first(Table.META), "OUTCOMES: there are outcomes, but its position is missing"),
+        (_drop_first(Table.META), "OUTCOMES: outcomes exist, but the applied position is missing"),
         (
             lambda index: put_applied_position(index, 70, 1),
-            "OUTCOMES: the position says that only 70 records are shown",
+            "OUTCOMES: the index has applied only 70 records",
         ),
         (
             lambda index: put_garbage(
                 index, index.scan(Table.BLOB_REFERENCES, b"", None, 1)[0][0], 1
             ),
-            "GARBAGE: it is named by rows and garbage as well",
+            "GARBAGE: the blob is both referenced and marked as garbage",
         ),
         (
             lambda index: put_reference_count(index, BLOB_ID, 0),
-            "BLOB_REFERENCES: no row names it, but it isn't garbage",
+            "BLOB_REFERENCES: the blob is neither referenced nor marked as garbage",
         ),
         (
             lambda index: _put_object(index, 5, Content(None, (Extent(OTHER_ID, 5),))),
@@ -117,7 +123,7 @@ def test_every_row_of_every_table_can_be_taken_apart(index: FakeIndex) -> None:
         ),
         (
             lambda index: _put_object(index, 5, Content(b"four")),
-            "OBJECTS: it has 5 bytes, its content 4",
+            "OBJECTS: the recorded size is 5 bytes, but the content has 4",
         ),
     ],
 )

@@ -157,7 +157,7 @@ class Compactor:
                 if self._blobs.moved.load(segment_id):
                     continue
                 path = self._directory.moved_map_path(segment_id)
-                _logger.error("the map %s of moved blobs is missing, or empty", path)
+                _logger.error("the relocation map %s is missing or empty", path)
             except CorruptionError as error:
                 _logger.error("%s", error)  # noqa: TRY400 - the message says it all
             self._damaged_maps.add(segment_id)
@@ -224,7 +224,11 @@ class Compactor:
             _logger.warning("%s", error)
         else:
             if header.segment_id != segment_id:
-                _logger.warning("%s: it is segment %s by its header", path, header.segment_id.hex())
+                _logger.warning(
+                    "%s: the header identifies the file as segment %s",
+                    path,
+                    header.segment_id.hex(),
+                )
 
     def _contents(
         self, file: File, segment_id: bytes, path: str
@@ -251,7 +255,8 @@ class Compactor:
             # before its blob was deleted.
             _logger.log(
                 logging.WARNING if named & found.keys() else logging.DEBUG,
-                "the map of segment %s was lost or damaged: built again with %d blobs",
+                "the relocation map of segment %s was lost or damaged, and was rebuilt with %d "
+                "blobs",
                 segment_id.hex(),
                 len(found),
             )
@@ -336,7 +341,7 @@ class Compactor:
         self._known.pop(segment_id, None)
 
     def _leave_alone(self, segment_id: bytes, why: str) -> None:
-        _logger.error("segment %s of packed blobs can't be compacted: %s", segment_id.hex(), why)
+        _logger.error("cannot compact segment %s of packed blobs: %s", segment_id.hex(), why)
         self._known[segment_id].is_left_alone = True
 
     def _count_arrivals(self) -> Generator[int, None, Counter[bytes]]:

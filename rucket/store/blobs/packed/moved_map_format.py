@@ -72,15 +72,15 @@ def decode_moved_map(data: bytes, segment_id: bytes, name: str) -> dict[int, Pla
         CorruptionError: The map is corrupt or belongs to another segment.
     """
     if len(data) < _HEADER.size + _CRC.size or not data.startswith(_MAGIC):
-        raise CorruptionError(name, "it is no map of moved blobs")
+        raise CorruptionError(name, "the file is not a relocation map")
     content = memoryview(data)[: -_CRC.size]
     if _CRC.unpack_from(data, len(content))[0] != crc32c(content):
-        raise CorruptionError(name, "the check of the map doesn't fit")
+        raise CorruptionError(name, "checksum mismatch in the relocation map")
     _, format_version, _, born_in, _, count = _HEADER.unpack_from(data)
     if format_version != MOVED_MAP_FORMAT_VERSION:
         raise unknown_format(name, format_version, [MOVED_MAP_FORMAT_VERSION])
     if born_in != segment_id or len(content) != _HEADER.size + count * _ENTRY.size:
-        raise CorruptionError(name, "it is another segment's map, or cut short")
+        raise CorruptionError(name, "the relocation map is truncated or belongs to another segment")
     return {
         born_at * RECORD_ALIGNMENT_BYTES: Place(
             device_number, moved_to, place * RECORD_ALIGNMENT_BYTES

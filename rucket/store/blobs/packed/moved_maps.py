@@ -74,7 +74,7 @@ class MovedMaps:
         except FileNotFoundError:
             return {}
         if any(place.device_number != self._device_number for place in places.values()):
-            raise CorruptionError(path, "it names another device")
+            raise CorruptionError(path, "the relocation map refers to another device")
         if places:
             self._keep(segment_id, places)
         return places

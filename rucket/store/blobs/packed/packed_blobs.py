@@ -316,7 +316,7 @@ class PackedBlobs:
             place = self.current_place(blob_id)
         except CorruptionError as error:
             raise DeviceError(
-                f"the place of blob {blob_id.hex()} can't be read: {error}"
+                f"cannot read the location of blob {blob_id.hex()}: {error}"
             ) from error
         segment = self._files.acquire(place.segment_id)
         try:

@@ -46,7 +46,9 @@ class PackedBlobReader:
         if header.is_deleted:
             raise DeletedError(name)
         if header.blob_id != blob_id:
-            raise CorruptionError(name, f"it is blob {header.blob_id.hex()}, not {blob_id.hex()}")
+            raise CorruptionError(
+                name, f"found blob {header.blob_id.hex()} instead of {blob_id.hex()}"
+            )
         start = offset_bytes + header.size_bytes
         self.size_bytes = header.data_size_bytes
         self._blocks = VerifiedBlocks(

@@ -111,10 +111,10 @@ class SegmentContents:
             at = birth.offset_bytes
             is_known = at in there or at in self.deleted or at in moved
             if not is_known and not is_elsewhere(BlobId(blob_id)):
-                return f"the record of blob {blob_id.hex()}, which is named, can't be read"
+                return f"the record of the referenced blob {blob_id.hex()} is unreadable"
         missing = moved_here_count - self.arrival_count
         if missing > self.buried_count:
-            return f"{missing} records that were moved into it can't be read"
+            return f"{missing} records that were moved into this segment are unreadable"
         return ""
 
 
@@ -156,7 +156,9 @@ class SegmentSurvey:
     ) -> None:
         birth = birth_of(header.blob_id)
         if not isinstance(birth, PackedBirth):
-            contents.damages.append(f"the record at {place.offset_bytes} has a foreign id")
+            contents.damages.append(
+                f"the record at {place.offset_bytes} has an ID that belongs elsewhere"
+            )
             return
         record = KnownRecord(place, birth, header)
         is_born_here = (birth.segment_id, birth.offset_bytes) == (

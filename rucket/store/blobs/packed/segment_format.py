@@ -119,9 +119,9 @@ def decode_segment_header(data: bytes, name: str) -> SegmentHeader:
         CorruptionError: The header is corrupt.
     """
     if len(data) < _SEGMENT.size + _CRC.size or not data.startswith(_SEGMENT_MAGIC):
-        raise CorruptionError(name, "it doesn't begin with the header of a segment of blobs")
+        raise CorruptionError(name, "the blob segment header is missing")
     if _CRC.unpack_from(data, _SEGMENT.size)[0] != crc32c(data[: _SEGMENT.size]):
-        raise CorruptionError(name, "the check of the segment's header doesn't fit")
+        raise CorruptionError(name, "checksum mismatch in the segment header")
     _, format_version, device_number, _, segment_id, _ = _SEGMENT.unpack_from(data)
     if format_version != SEGMENT_FORMAT_VERSION:
         raise unknown_format(name, format_version, [SEGMENT_FORMAT_VERSION])
@@ -159,7 +159,7 @@ def decode_record_header(
         CorruptionError: The header is corrupt.
     """
     if len(data) < _CHECKS_OFFSET or not data.startswith(RECORD_MAGIC):
-        raise NoRecordError(name, "no record begins there")
+        raise NoRecordError(name, "no record starts at this offset")
     _, tombstone, crc = _PREFIX.unpack_from(data)
     format_version, _, blob_id, data_size, block_size, written_ms = _BODY.unpack_from(
         data, _BODY_OFFSET
@@ -167,14 +167,14 @@ def decode_record_header(
     count = -(-data_size // block_size) if block_size else _BLOCKS_MAX + 1
     end = header_size_bytes(count)
     if count > _BLOCKS_MAX or end > len(data):
-        raise CorruptionError(name, "the header of its record isn't what was written")
+        raise CorruptionError(name, "the record header is invalid")
     if crc != crc32c(data[_BODY_OFFSET:end], _seed(segment_id, offset_bytes)):
-        raise CorruptionError(name, "the check of its record's header doesn't fit")
+        raise CorruptionError(name, "checksum mismatch in the record header")
     if format_version != RECORD_FORMAT_VERSION:
         raise unknown_format(name, format_version, [RECORD_FORMAT_VERSION])
     is_deleted = tombstone != _NO_TOMBSTONE
     if is_deleted and tombstone not in _TOMBSTONES:
-        raise CorruptionError(name, "its tombstone is neither there nor not")
+        raise CorruptionError(name, "the tombstone marker is invalid")
     checks = struct.unpack_from(f"<{count}I", data, _CHECKS_OFFSET)
     return RecordHeader(blob_id, data_size, block_size, written_ms, checks, is_deleted)
 

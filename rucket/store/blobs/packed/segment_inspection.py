@@ -63,11 +63,11 @@ def inspect_packed_blob(packed: PackedBlobs, blob_id: BlobId) -> RecordInspectio
     with closing(packed.disk.open(path)) as file:
         found = read_record_header(file, place.segment_id, place.offset_bytes, path)
         if found is None:
-            inspection.damage = "no record begins there"
+            inspection.damage = "no record starts at this offset"
         elif found.header is None:
             inspection.damage = found.damage
         elif found.header.blob_id != blob_id:
-            inspection.damage = f"it is blob {found.header.blob_id.hex()}"
+            inspection.damage = f"the record contains blob {found.header.blob_id.hex()}"
         else:
             inspection.header = found.header
             inspection.data_offset_bytes = place.offset_bytes + found.header.size_bytes
@@ -166,4 +166,6 @@ def _check_segment(
                 check.problems.append((f"segment {segment_id.hex()}", str(error)))
         else:
             if (header.device_number, header.segment_id) != (packed.device_number, segment_id):
-                check.problems.append((path, f"it is segment {header.segment_id.hex()}"))
+                check.problems.append(
+                    (path, f"the header identifies the file as segment {header.segment_id.hex()}")
+                )

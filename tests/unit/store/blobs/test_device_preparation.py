@@ -163,7 +163,7 @@ def test_a_copy_of_a_device_is_refused(start: Start) -> None:
     start("a", "b")
     shutil.copytree(start.path("a"), start.path("copy"))
 
-    with pytest.raises(DataDirectoryError, match="names twice"):
+    with pytest.raises(DataDirectoryError, match="listed twice"):
         start("a", "b", "copy")
 
 
@@ -175,7 +175,7 @@ def test_another_device_with_a_known_number_is_refused(start: Start) -> None:
     start("a", "other")
     (start.root / "kept").rename(start.root / "data/devices.json")
 
-    with pytest.raises(DataDirectoryError, match="but that is"):
+    with pytest.raises(DataDirectoryError, match="but that number belongs to"):
         start("a", "other")
 
 

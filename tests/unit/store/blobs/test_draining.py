@@ -432,7 +432,7 @@ def test_what_can_not_be_read_is_named(
 
     assert not _rescue(node.rescue(node.blobs()))
     assert node.left_count == 1
-    assert f"blob {blob_id.hex()} can't be copied to other devices" in caplog.text
+    assert f"cannot copy blob {blob_id.hex()} to other devices" in caplog.text
     del node.bodies[blob_id]
     for number in (0, 2, 3):
         assert blob_id not in node.on(number)

@@ -197,7 +197,7 @@ def test_when_all_are_full_there_is_no_room(devices: Devices) -> None:
     for number in (1, 2, 3):
         devices.break_(number, Fault.READ_ONLY)
     devices.clock.now_ms += 1000
-    with pytest.raises(DeviceUnavailableError, match="no device takes blobs of STANDARD"):
+    with pytest.raises(DeviceUnavailableError, match="no device can store blobs of STANDARD"):
         _write(blobs)
 
 
@@ -377,7 +377,7 @@ def test_a_copy_is_refused_when_all_devices_have_failed(devices: Devices) -> Non
     for number in devices.paths:
         devices.break_(number, Fault.READ_ONLY)
 
-    with pytest.raises(DeviceUnavailableError, match="no device takes a replica"):
+    with pytest.raises(DeviceUnavailableError, match="no device can store a replica"):
         _take_copy(blobs, new_file_blob_id(3, SystemRandom()), b"data")
     assert not blobs.accepts_copies()
 

@@ -88,7 +88,7 @@ def test_rows_out_of_order_are_refused(path: str) -> None:
         file.write(data)
     reader = SqliteIndexReader(path, is_inspection=True)
 
-    with pytest.raises(CorruptionError, match="no order"), reader.snapshot() as snapshot:
+    with pytest.raises(CorruptionError, match="out of order"), reader.snapshot() as snapshot:
         snapshot.scan(Table.USERS, b"", None, 10)
     assert reader.structure_problems()
     reader.close()
@@ -160,9 +160,9 @@ def test_tables_that_are_not_where_they_were_made_are_refused(path: str) -> None
     connection.execute("UPDATE sqlite_schema SET rootpage = 10 WHERE name = 't10'")
     connection.close()
 
-    with pytest.raises(CorruptionError, match="where they were made"):
+    with pytest.raises(CorruptionError, match="their original locations"):
         SqliteIndex(path, OsDisk())
-    with pytest.raises(CorruptionError, match="where they were made"):
+    with pytest.raises(CorruptionError, match="their original locations"):
         SqliteIndexReader(path)
 
 
@@ -174,5 +174,5 @@ def test_a_key_that_is_text_is_found_where_no_search_would(path: str) -> None:
     with reader.snapshot() as snapshot:
         found = snapshot.scan(Table.USERS, b"", None, 10)
     assert [key for key, _ in found] == KEYS[1:]
-    assert "t11 has a key that isn't bytes" in reader.structure_problems(0)[0]
+    assert "t11 has a key of a non-binary type" in reader.structure_problems(0)[0]
     reader.close()

@@ -62,7 +62,7 @@ def test_a_damaged_frame_that_a_later_one_knew_durable_is_refused(damaged: int) 
     data, offsets, _ = _segment(3)
     data[offsets[damaged] + 50] ^= 1
 
-    with pytest.raises(CorruptionError, match=f"record {damaged + 1}, at byte"):
+    with pytest.raises(CorruptionError, match=f"record {damaged + 1} at byte"):
         _read(data)
 
 
@@ -108,7 +108,7 @@ def test_damage_before_the_end_a_successor_tells_is_refused() -> None:
     end = offsets[2] + BLOCK_SIZE_BYTES
     data[offsets[2] + 50] ^= 1
 
-    with pytest.raises(CorruptionError, match="the log goes on after it"):
+    with pytest.raises(CorruptionError, match="but later records exist"):
         _read(data, SegmentHeader(2, 4, 6, previous_end=end, previous_chain=crcs[2]))
 
 
@@ -117,7 +117,7 @@ def test_a_segment_exchanged_for_an_older_copy_is_refused() -> None:
     data, offsets, _ = _segment(3)
     end = offsets[2] + BLOCK_SIZE_BYTES
 
-    with pytest.raises(CorruptionError, match="the next segment says"):
+    with pytest.raises(CorruptionError, match="according to the next segment"):
         _read(data, SegmentHeader(2, 4, 6, previous_end=end, previous_chain=123))
 
 

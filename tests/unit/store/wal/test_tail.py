@@ -140,7 +140,7 @@ def test_damage_to_what_was_committed_is_an_error(tmp_path: Path) -> None:
     newest.write_bytes(data)
     tail = LogTail(OsDisk(), str(tmp_path))
 
-    with pytest.raises(CorruptionError, match="it was committed"):
+    with pytest.raises(CorruptionError, match="the committed record"):
         tail.read(len(written) - 1, len(written), _MUCH)
 
 

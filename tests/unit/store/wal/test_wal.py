@@ -171,7 +171,7 @@ def test_a_discarded_segment_is_gone_and_the_rest_replays(tmp_path: Path) -> Non
     wal = _reopened(tmp_path)
 
     assert [payload[:3] for payload in _replayed(wal, after=20)][:2] == [b"020", b"021"]
-    with pytest.raises(CorruptionError, match="restore both"):
+    with pytest.raises(CorruptionError, match="Restore both"):
         _replayed(wal, after=0)
 
 
@@ -356,7 +356,7 @@ def test_a_log_that_comes_to_nothing_takes_no_more(tmp_path: Path, payloads: lis
         async with _running(tmp_path) as (wal, applied):
             for payload in payloads:
                 wal.submit(payload)
-            with pytest.raises(OverloadedError, match="wait for the log"):
+            with pytest.raises(OverloadedError, match="waiting for the log"):
                 wal.submit(b"x")
             await applied.settled(len(payloads))
             wal.submit(b"y")

@@ -3,19 +3,24 @@
 `make kubernetes-test-all` runs these tests. Each takes a few minutes.
 """
 
+import json
 import os
 from collections.abc import Callable
 from typing import Final
 
 import pytest
 
+from rucket_platform.substrates.helm_releases import CHART
 from rucket_platform.wait import wait_until
 from tests.deploy.project import REPOSITORY
+from tests.kubernetes.cluster import Cluster
 from tests.kubernetes.commands import run
+from tests.kubernetes.images import SANDBOX_IMAGE
 from tests.kubernetes.release import BUCKET, PATIENCE_S, Release, write_objects
 from tests.terminal import Terminal
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
+_ZONE: Final = "topology.kubernetes.io/zone"
 PODS: Final = ["store-0", "store-1", "store-2"]
 
 
@@ -101,6 +106,46 @@ def test_a_rollback_drains_nodes_and_a_bare_scale_down_blocks_evictions(release:
     shell.type("kubectl -n storage scale statefulset/store-rucket --replicas=5")
     _await(lambda: release.may_evict("store-1"), "permission to evict")
     release.check("store-4", bodies)
+
+
+def test_pods_spread_without_zones_and_a_failed_growth_is_undone(
+    cluster: Cluster, release: Release
+) -> None:
+    """Two machines are busy. Later, only one of two new pods finds a volume."""
+    zones = {
+        node.name: release.get(f"node/{node.name}")["metadata"]["labels"][_ZONE]
+        for node in cluster.nodes
+    }
+    run("kubectl", "label", "nodes", "--all", f"{_ZONE}-")
+    try:
+        for node in cluster.nodes[:2]:
+            busy = {"name": "busy", "image": SANDBOX_IMAGE, "resources": {"requests": {"cpu": 1}}}
+            spec = {"nodeName": node.name, "containers": [busy], "terminationGracePeriodSeconds": 0}
+            run(
+                *("kubectl", "run", f"busy-{node.name}", "-l", "busy=true"),
+                *("--image", SANDBOX_IMAGE, "--overrides", json.dumps({"spec": spec})),
+            )
+        release.upgrade("persistence.size=5Gi")
+    finally:
+        run("kubectl", "delete", "pods", "-l", "busy=true")
+        for name, zone in zones.items():
+            run("kubectl", "label", "node", name, f"{_ZONE}={zone}")
+    assert len({release.get(f"pod/{pod}")["spec"]["nodeName"] for pod in PODS}) == len(PODS)
+
+    for node in cluster.nodes[1:]:
+        run("kubectl", "cordon", node.name)
+    try:
+        with pytest.raises(AssertionError, match="has been rolled back"):
+            release.helm(
+                *("upgrade", "store", str(CHART), "--reset-then-reuse-values", "--atomic"),
+                *("--set=replicaCount=5", "--timeout=70s"),
+            )
+    finally:
+        run("kubectl", "uncordon", *zones)
+
+    assert release.kubectl("get", "pvc").count("Bound") == len(PODS) + 1
+    assert release.nodes() == PODS
+    _await(lambda: release.may_evict("store-1"), "permission to evict")
 
 
 def _incomplete_nodes(release: Release) -> list[str]:

@@ -160,9 +160,8 @@ def test_a_region_goes_once_the_other_has_all_that_it_had(
 
 def _images() -> list[str]:
     path = "-o=jsonpath={.items[*].spec.containers[0].image}"
-    return [
-        one for name in REGIONS for one in run("kubectl", "-n", name, "get", "pods", path).split()
-    ]
+    servers = ("get", "pods", "--selector=statefulset.kubernetes.io/pod-name", path)
+    return [one for name in REGIONS for one in run("kubectl", "-n", name, *servers).split()]
 
 
 def _client(shell: Terminal, name: str) -> S3Client:

@@ -1,4 +1,4 @@
-"""A released installation gets the guard, a second volume and settings for one pod."""
+"""Installed releases get more volumes, on a local Kubernetes: `make kubernetes-test-all`."""
 
 import subprocess
 from pathlib import Path
@@ -62,6 +62,24 @@ def test_a_released_installation_keeps_its_claims_and_gets_more(
         "leader"
         in shell.type("kubectl -n storage exec store-rucket-0 -- rucket cluster status").out
     )
+
+
+@pytest.mark.long
+@pytest.mark.timeout(900)
+def test_a_single_server_gets_a_second_volume(release: Release) -> None:
+    values = ("replicaCount=1", "persistence.size=5Gi")
+    release.upgrade(*values)
+    with release.client_of_service() as client:
+        client.create_bucket(Bucket=BUCKET)
+        bodies = write_objects(client, "before", 3)
+    claims = _claims(release)
+
+    release.upgrade(*values, _DEVICE)
+
+    assert claims < _claims(release)
+    release.check("store-0", bodies)
+    devices = release.kubectl("exec", "store-0", "--", "rucket", "admin", "device", "list")
+    assert "/devices/disk1/rucket" in devices
 
 
 def _claims(release: Release) -> set[str]:

@@ -1263,7 +1263,7 @@ spec:
         app.kubernetes.io/instance: rucket
         app.kubernetes.io/name: rucket-guard
       annotations:
-        checksum/scripts: 1be49cfb04cf7adee983263d20683090da7d002d208b01e2a0968f56cda0a992
+        checksum/scripts: bd47b9a6ae05f5c146b9ccf34c9f9ad7097716c934dba1ab8efa67b5b3916d3b
         checksum/credentials: f1cb6875583384f518539b2eef47afb6d8775c0458e1e00e70d79a4a9415438d
     spec:
       serviceAccountName: "rucket-guard"

@@ -18,6 +18,8 @@ if TYPE_CHECKING:
     from change import Change
     from workload import Pod
 
+DROP_AFTER_S = 20
+"""A node that restarts within this time is drained instead of dropped."""
 PATIENCE_S = 60
 """How long the cluster, or a node that has to leave, may be unreachable."""
 
@@ -73,8 +75,8 @@ class _Drain:
             verdict = change.admin.check(pods, SAFE_TO_DESTROY, sorted(self._seen))
             return "" if verdict.is_safe else f"The pods are not safe to destroy. {verdict.reason}"
         if down := [name for name in leaving if nodes[name]["role"] == "unreachable"]:
-            if change.clock() - self._reachable_at > PATIENCE_S:
-                self._drop(pods, down)
+            if (down_s := change.clock() - self._reachable_at) > DROP_AFTER_S:
+                self._drop(pods, down, is_last_try=down_s > PATIENCE_S)
             return f"Waiting for {', '.join(down)} to start, because a drain needs the node."
         self._reachable_at = change.clock()
         last = leaving[-1]
@@ -85,10 +87,12 @@ class _Drain:
             change.admin.request_any(pods, "DELETE", f"/_cluster/nodes/{last}")
         return f"waiting until {last} has left the cluster; to go: {', '.join(leaving)}"
 
-    def _drop(self, pods: list[Pod], names: list[str]) -> None:
+    def _drop(self, pods: list[Pod], names: list[str], *, is_last_try: bool) -> None:
         """Drops nodes that the cluster does not need, such as those of a failed scale-up."""
         verdict = self._change.admin.check(pods, SAFE_TO_DESTROY, names, may_estimate=False)
         if not verdict.is_safe:
+            if not is_last_try:
+                return
             raise RefusedError(
                 f"{', '.join(names)} cannot be reached, and cannot be dropped safely. "
                 f"{verdict.reason} Start the pods. If their data is lost, run "

@@ -257,7 +257,8 @@ data:
             """Returns the response of the first serving pod that accepts the request.
     
             Raises:
-                AdminError: no pod accepted it. A transient error takes precedence over a subclass.
+                AdminError: no pod accepted the request. A transient error takes precedence over a
+                    subclass.
             """
             errors = []
             for pod in [pod for pod in pods if pod.is_serving]:
@@ -347,7 +348,7 @@ data:
     
     
     def _detect_dead_peer(connection: socket.socket) -> None:
-        """A check is silent for a long time. Keepalives end it within a minute if the pod is lost."""
+        """Enables TCP keepalives, which abort a long-running check within a minute of a pod's loss."""
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 10)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 5)
@@ -435,7 +436,7 @@ data:
     
     @dataclass(frozen=True)
     class Pod:
-        """A pod of the StatefulSet. Its Rucket node has the same name.
+        """A pod of the StatefulSet. The pod and its Rucket node share a name.
     
         Attributes:
             is_serving: whether the server is ready, regardless of the readiness gate.
@@ -468,7 +469,7 @@ data:
         """The StatefulSet and its pods, in the order of their ordinals.
     
         Attributes:
-            update_revision: the revision that all pods should run. It is empty until Kubernetes has
+            update_revision: the revision that all pods should run. Empty until Kubernetes has
                 processed the latest change.
             claim_sizes: the size of each volume claim template, by name.
             existing_claim: the claim that is the data volume in place of a template, if any.
@@ -594,7 +595,7 @@ data:
     
     
     class Warnings:
-        """Reports a warning when it begins or changes."""
+        """Reports new and changed warnings."""
     
         def __init__(self, api: KubernetesApi) -> None:
             self._api = api
@@ -635,8 +636,8 @@ data:
   prepare_pod.py: |
     """The init container of every pod.
     
-    It writes the pod's settings. In a cluster, it also adds the node of a new pod to the cluster, and
-    opens the pod's readiness gate unless a rolling update is in progress.
+    The script writes the pod's settings. In a cluster, it also adds the node of a new pod to the
+    cluster, and opens the pod's readiness gate unless a rolling update is in progress.
     
     During an upgrade, a pod of the previous chart can restart with this script. The script must
     therefore work without NAMESPACE, ZONES and GUARDED.
@@ -831,7 +832,7 @@ data:
     
     IN_SYNC = "in-sync"
     DOWN = "down"
-    """The only broken pod of a cluster. No budget covers it, so it does not block its own drain."""
+    """The only broken pod of a cluster. No budget covers such a pod, so a drain can evict it."""
     DOWN_S = 60
     IDLE_POLL_S = 10
     TOLERANCE_S = 15
@@ -1016,8 +1017,8 @@ data:
         def _add_volumes(self, workload: Workload, pod: Pod, now: float) -> None:
             """Replaces the lowest pod that lacks a volume.
     
-            Kubernetes cannot add a volume to a pod, and it processes no higher ordinal after that
-            failure. The pods must therefore be replaced in ascending order.
+            Kubernetes cannot add a volume to a pod, and the controller processes no higher ordinal
+            after that failure. The pods must therefore be replaced in ascending order.
             """
             serving = [each for each in workload.pods if each.ordinal < pod.ordinal and each.is_serving]
             is_next = len(serving) == pod.ordinal and not pod.is_terminating
@@ -1026,7 +1027,8 @@ data:
                 delete_pod(self._api, pod)
     
         def _replace_stuck_pod(self, workload: Workload, now: float) -> None:
-            """Deletes the next pod of an update if it is broken and Kubernetes does not delete it.
+            """Deletes the next pod of an update if that pod is broken and Kubernetes fails to replace
+            it.
     
             Kubernetes 1.35.0 to 1.35.3 has this fault: kubernetes/kubernetes#137409.
             """
@@ -1048,7 +1050,7 @@ data:
   guard.py: |
     """The guard: a controller that keeps evictions and rolling updates from endangering data.
     
-    The guard is stateless and serves no requests. While it is down, the cluster keeps serving, a
+    The guard is stateless and serves no requests. While the guard is down, the cluster keeps serving, a
     rolling update pauses, and at most the evictions that were already allowed can take place.
     """
     
@@ -1263,7 +1265,7 @@ spec:
         app.kubernetes.io/instance: rucket
         app.kubernetes.io/name: rucket-guard
       annotations:
-        checksum/scripts: bd47b9a6ae05f5c146b9ccf34c9f9ad7097716c934dba1ab8efa67b5b3916d3b
+        checksum/scripts: a02a055b69fea858c19d8db97a203dde7929b120d0ef24f38042699cdd5265c3
         checksum/credentials: f1cb6875583384f518539b2eef47afb6d8775c0458e1e00e70d79a4a9415438d
     spec:
       serviceAccountName: "rucket-guard"

@@ -10,7 +10,7 @@ from rucket.cluster.blobs import replica_repair, surplus_removal, surplus_replic
 from rucket.cluster.consensus import journal
 from rucket.cluster.log import catch_up, raft_log_storage
 from rucket.daemon.membership import index_freshness
-from rucket.jobs import garbage, missed_deletions, reencoding
+from rucket.jobs import compaction, garbage, missed_deletions, reencoding
 from rucket.service.s3 import ingest
 from rucket.wire.sigv4 import header_auth
 from tests.simulation.consensus.cluster import replaced
@@ -35,6 +35,7 @@ def small_limits(*, has_short_journals: bool) -> Iterator[None]:
         (reencoding, "RETRY_S", 1.0),
         (reencoding, "SPREAD_S_MAX", 6.0),
         (garbage, "ORPHAN_INTERVAL_S", ORPHAN_INTERVAL_S),
+        (compaction, "CLOSE_REMOVED_INTERVAL_S", 2.0),
         (garbage, "ORPHAN_RETRY_S", 1.0),
         (missed_deletions, "INTERVAL_S", 2.0),
         (ingest, "SMALL_SIZE_BYTES_MAX", 2000),  # Smaller bodies are never erasure-coded.

@@ -24,7 +24,7 @@ from rucket.daemon.membership.failure_detection import OwnState, decide_who_is_o
 from rucket.daemon.membership.index_freshness import CurrentIndex
 from rucket.daemon.membership.version_upgrade import NodeOfCluster, raise_with_others
 from rucket.jobs.checkpoints import Checkpointing
-from rucket.jobs.compaction import PacedCompaction, named_blobs
+from rucket.jobs.compaction import PacedCompaction, close_removed_segments, named_blobs
 from rucket.jobs.garbage import orphans_job
 from rucket.jobs.missed_deletions import MissedDeletions
 from rucket.jobs.reencoding import Refitting
@@ -320,6 +320,9 @@ class NodeWorld(World):
         return self.members_of(process).keeps_token
 
     def _blobs(self, process: Process, random: SimulatedRandom, by_number: Any) -> Blobs:
+        tasks = SimulatedTasks(process)
+        for number, blobs in by_number.items():
+            tasks.spawn(close_removed_segments(tasks, number, blobs), "removed-segments")
         own = self._own_blobs(process, random, by_number)
         members = self.members_of(process)
         self._serving[process] = own

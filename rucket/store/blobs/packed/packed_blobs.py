@@ -14,11 +14,12 @@ power failure.
 from __future__ import annotations
 
 import logging
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
-from rucket.model.errors import CorruptionError, DeviceError, UnknownFormatError
+from rucket.model.errors import CorruptionError, DeviceError, StorageFullError, UnknownFormatError
 from rucket.ports.blobs import BlobWriter
 from rucket.store.blobs.blob_file_format import BLOCK_SIZE_BYTES, encode_tail
 from rucket.store.blobs.blob_ids import (
@@ -432,7 +433,9 @@ class PackedBlobWriter(BlobWriter):
             return
         try:
             if self._has_header:
-                place.write_at(TOMBSTONE_OFFSET_BYTES, [TOMBSTONE])
+                # Without its tombstone, the record is an orphan, which garbage collection removes.
+                with suppress(StorageFullError):
+                    place.write_at(TOMBSTONE_OFFSET_BYTES, [TOMBSTONE])
         finally:
             place.release()
 

@@ -176,3 +176,19 @@ def test_a_tail_that_is_open_goes_on_with_a_log_that_begins_anew(tmp_path: Path)
         with pytest.raises(LogPositionLostError) as lost:
             tail.read(last, last + 20, _MUCH)
         assert lost.value.first_sequence_number == last + 10
+
+
+def test_an_open_tail_follows_a_new_log_whose_segment_numbers_skip_ahead(tmp_path: Path) -> None:
+    written = _filled(tmp_path)
+    tail = LogTail(OsDisk(), str(tmp_path))
+    last = len(written)
+    assert tail.read(0, last - 1, _MUCH) == written[:-1]
+    assert tail.read(last - 1, last, _MUCH) == written[-1:]
+    names = sorted(tmp_path.glob("*.wal"))
+    for name in names:
+        name.unlink()
+    begin_log(OsDisk(), str(tmp_path), last + 1, len(names) + 5, SystemRandom())
+    asyncio.run(_write(tmp_path, [[b"new"]], None))
+
+    assert [entry.payload for entry in tail.read(last, last + 1, _MUCH)] == [b"new"]
+    tail.close()

@@ -88,6 +88,7 @@ class LogTail:
                 break  # The next call raises the error.
             wanted = [each for each in frame.entries if after < each.sequence_number <= last]
             found += wanted
+            after = wanted[-1].sequence_number if wanted else after  # A new WAL may repeat records.
             size_bytes += sum(len(each.payload) for each in wanted)
         if found and found[-1].sequence_number < segment.last_sequence_number:
             self.close()  # The rest of the frame has not been returned yet.
@@ -155,8 +156,8 @@ class LogTail:
             or frame.first_sequence_number != segment.last_sequence_number + 1
         ):
             if following is None and self._has_moved(segment):
-                # The writer has just rolled over to a new segment.
-                return self._next_frame(segment)
+                # The writer has just rolled over, or a snapshot install has replaced the WAL.
+                return None if self._following(segment) is None else self._next_frame(segment)
             raise CorruptionError(
                 segment.name,
                 f"the committed record {segment.last_sequence_number + 1} at byte "
@@ -179,7 +180,10 @@ class LogTail:
 
     def _enter_next(self, segment: _OpenSegment) -> _OpenSegment:
         """Opens the next segment, after checking that it continues the current segment."""
-        assert segment.following is not None
+        if segment.following is None:  # The WAL has been replaced.
+            successor = self._seek(segment.last_sequence_number)
+            segment.file.close()
+            return successor
         ends = segment.following.previous_end, segment.following.previous_chain
         # After a snapshot install, the node has a different WAL.
         if ends != (segment.offset, segment.chain) and not self._has_moved(segment):

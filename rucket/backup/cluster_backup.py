@@ -103,10 +103,12 @@ def open_target(
         path = Path(place).absolute()
         resolved = path.resolve()
         if data_dir is not None and data_dir.resolve() in (resolved, *resolved.parents):
-            raise ConfigurationError(f"{place} is in the data directory: backups belong elsewhere")
+            raise ConfigurationError(
+                f"{place} is inside the data directory: choose a backup target outside it"
+            )
         if (path / MANIFEST_NAME).exists():
             raise ConfigurationError(
-                f"{place} has the backup of a single node: choose another directory"
+                f"{place} contains a single-node backup: choose another directory"
             )
         refuse_missing_mount(OsDisk(), "backup.target", str(path), os.path.realpath)
         return DirectoryTarget(OsDisk(), str(path))
@@ -194,12 +196,13 @@ def _dump(index_path: str, scratch: str, has_backups: bool) -> CheckpointFile:  
         name = ordered(STREAM)
         if snapshot.scan(Table.STREAMS, name, prefix_end(name), 1):
             raise BackupTargetError(
-                "a backup is being restored here: none is made until that is done"
+                "a backup is being restored to this store: no backup can be created until the "
+                "restore finishes"
             )
         if has_backups and not snapshot.scan(Table.BUCKETS, b"", None, 1):
             raise BackupTargetError(
-                "this store has no buckets, and the target has backups of it: restore one, or "
-                "choose another target"
+                "this store has no buckets, but the target contains backups of it: restore a "
+                "backup or choose another target"
             )
         return write_checkpoint(OsDisk(), scratch, snapshot)
 
@@ -244,7 +247,9 @@ def _scratch(settings: Settings) -> Iterator[str]:
     """Locks and yields an empty scratch directory for the rows of a backup or restore."""
     directory, disk = posixpath.join(str(settings.storage.data_dir), _SCRATCH), OsDisk()
     disk.make_directory(directory)
-    taken = BackupTargetError("another backup or restore is running on this node: wait for its end")
+    taken = BackupTargetError(
+        "another backup or restore is running on this node: wait for it to finish"
+    )
     with locked_for_backup(directory, taken):
         _empty(disk, directory)
         try:
@@ -278,7 +283,9 @@ def choose_backup(target: BackupTarget, name: str) -> ClusterBackup:
     if not names:
         raise ConfigurationError("there is no complete backup")
     if name and name not in names:
-        raise ConfigurationError(f"there is no backup {name}, only {', '.join(names)}")
+        raise ConfigurationError(
+            f"there is no backup {name}. Available backups: {', '.join(names)}"
+        )
     return read_backup(target, name or names[-1])
 
 
@@ -298,8 +305,8 @@ async def restore_cluster(
     sealing_key = bytes.fromhex(backup.sealing_key) or gateway.settings.sealing_key
     if store_id_of(sealing_key) != backup.store:
         raise ConfigurationError(
-            "secret access keys of the backup are encrypted under another key: set "
-            "auth.sealing_key to that of the store that was backed up"
+            "the secret access keys in the backup are encrypted under another key: set "
+            "auth.sealing_key to the sealing key of the store that was backed up"
         )
     with (
         _scratch(settings) as scratch,
@@ -347,7 +354,7 @@ def verify_cluster_backup(place: str, target: BackupTarget, progress: Progress) 
         report.figures[f"backup {name}"] = {"record": backup.position, "rows": row_count}
         if backup.missing_blobs:
             count = len(backup.missing_blobs)
-            report.notes.append(f"backup {name} was made without {count} blobs that were damaged")
+            report.notes.append(f"backup {name} skipped {count} damaged blobs when it was created")
         for what, why in damages_of(target, backup, progress):
             if what not in seen:
                 seen.add(what)

@@ -159,12 +159,12 @@ def back_up(
     try:
         node_id = source.read_identity().node_id
     except FileNotFoundError as error:
-        raise ConfigurationError(f"{data_dir} is no data directory of Rucket") from error
+        raise ConfigurationError(f"no data directory found at {data_dir}") from error
     directory = str(target.absolute())
     _refuse_foreign(target, data_dir)
     disk.make_directory(directory)
     _refuse_other_node(disk, directory, node_id)
-    taken = ConfigurationError(f"another backup is being made into {directory}")
+    taken = ConfigurationError(f"another backup is being written to {directory}")
     with locked_for_backup(directory, taken), GarbageGate(source.garbage_gate).closed():
         created_ms = SystemClock().wall_ms()
         # Read the files before the rows. A key rotation that finishes during the backup unregisters
@@ -219,8 +219,9 @@ def write_backup(
     copying.copy_all(checkpoint)
     if copying.problems and not skip_damaged:
         raise CorruptionError(
-            f"{len(copying.problems)} of the blobs that objects need",
-            f"no backup was made; --skip-damaged leaves them out. {copying.problems[0]}",
+            f"data in {len(copying.problems)} of the referenced blobs",
+            "no backup was created. Passing --skip-damaged leaves them out. First error: "
+            f"{copying.problems[0]}",
         )
     if source.devices is not None:
         write_devices(disk, directory, source.devices)
@@ -338,16 +339,18 @@ class _Copying:
 
 def _refuse_foreign(target: Path, data_dir: Path) -> None:
     if target.resolve() == data_dir.resolve() or data_dir.resolve() in target.resolve().parents:
-        raise ConfigurationError(f"{target} is in the data directory: a backup belongs elsewhere")
+        raise ConfigurationError(
+            f"{target} is inside the data directory: choose a backup directory outside it"
+        )
     if target.exists():
         try:
             foreign = {path.name for path in target.iterdir()} - _OURS
         except NotADirectoryError as error:
-            raise ConfigurationError(f"{target} is no directory") from error
+            raise ConfigurationError(f"{target} is not a directory") from error
         if foreign:
             raise ConfigurationError(
-                f"{target} has {min(foreign)}, which is no part of a backup: choose a directory "
-                "that is empty or has an earlier backup"
+                f"{target} contains {min(foreign)}, which is not part of a backup: choose an "
+                "empty directory or a directory with an earlier backup"
             )
 
 
@@ -358,7 +361,8 @@ def _refuse_other_node(disk: Disk, directory: str, node_id: str) -> None:
         return
     if earlier.node_id != node_id:
         raise ConfigurationError(
-            f"{directory} has a backup of another node ({earlier.node_id}): choose another one"
+            f"{directory} contains a backup of another node ({earlier.node_id}): choose a "
+            "different directory"
         )
 
 
@@ -367,8 +371,8 @@ def _refuse_share(snapshot: Snapshot) -> None:
     nodes = [node for node in cluster_nodes(snapshot) if node.state is not NodeState.GONE]
     if has_only_share(len(nodes), agreed_placement(snapshot).choice):
         raise ConfigurationError(
-            f"this node has only its share of a cluster of {len(nodes)} nodes: back up the whole "
-            "cluster, with its settings (-c) and into an empty directory"
+            f"this node stores only part of the data of a cluster of {len(nodes)} nodes: back up "
+            "the whole cluster by passing its configuration (-c) and an empty directory"
         )
 
 

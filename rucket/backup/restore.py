@@ -53,7 +53,8 @@ def _manifest_of(disk: Disk, source: Path) -> BackupManifest:
         return read_manifest(disk, str(source))
     except FileNotFoundError as error:
         raise ConfigurationError(
-            f"{source} has no {MANIFEST_NAME}: it is no backup, or one that was never completed"
+            f"{source} has no {MANIFEST_NAME}: it is not a backup, or the backup was never "
+            "completed"
         ) from error
 
 
@@ -78,9 +79,9 @@ def restore(
     manifest = _manifest_of(disk, source)
     if data_dir.exists() and {path.name for path in data_dir.iterdir()} - {LOCK_NAME}:
         raise ConfigurationError(
-            f"{data_dir} isn't empty: a backup is restored into a new directory. Name another one, "
-            "or move this one away. Only what an interrupted restore has left may go: that has no "
-            "rucket.json"
+            f"{data_dir} isn't empty: restore into a new directory, or move this directory "
+            "away. Delete it only if it was left by an interrupted restore, in which case it "
+            "has no rucket.json"
         )
     check_mounts(data_dir, devices)
     directory = DataDirectory(str(data_dir), disk)
@@ -114,7 +115,7 @@ def _restore(
     directory, devices = target
     checkpoint = look_at_checkpoint(disk, _checkpoint_path(source, manifest))
     if checkpoint.position != manifest.position:
-        raise CorruptionError(checkpoint.path, f"it doesn't show record {manifest.position}")
+        raise CorruptionError(checkpoint.path, f"it is not at record {manifest.position}")
     verify_checkpoint(disk, checkpoint.path)
     devices.prepare()
     missing = set(manifest.missing_blobs)
@@ -192,11 +193,13 @@ def verify_backup(source: Path, progress: Progress, disk: Disk | None = None) ->
     report.figures["backup"] = {"record": manifest.position, "blobs": manifest.blob_count}
     if manifest.missing_blobs:
         count = len(manifest.missing_blobs)
-        report.notes.append(f"{count} blobs couldn't be read when it was made, and are left out")
+        report.notes.append(
+            f"{count} blobs were unreadable when the backup was created and were skipped"
+        )
     if report.problems:
         report.repairs.append(
-            "Backup: remove the files of damaged blobs, and make the backup again: what isn't "
-            "there is copied."
+            "Backup: delete the files of the damaged blobs and run the backup again. It copies "
+            "every missing file."
         )
     return report
 

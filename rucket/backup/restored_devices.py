@@ -89,9 +89,9 @@ class RestoredDevices:
                 continue
             if names and _RESTORING not in names:
                 raise ConfigurationError(
-                    f"the device {path} isn't empty: a backup is restored onto empty devices. Move "
-                    "away what is there, or take it out of storage.devices. To restore beside a "
-                    "server that uses it, give another data directory than the server's (-d)"
+                    f"the device {path} isn't empty, but a restore needs empty devices. Move "
+                    "its contents away, or remove it from storage.devices. If another server "
+                    "uses the device, restore to a different data directory (-d)"
                 )
 
     def prepare(self) -> None:

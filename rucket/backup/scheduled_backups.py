@@ -73,14 +73,14 @@ class ConfiguredBackups(Backups):
         _logger.info("backup %s: %d blobs were copied", backup.name, backup.blob_count)
         if made.problems:
             _logger.error(
-                "backup %s lacks %d blobs that can't be read; run rucket verify",
+                "backup %s skipped %d unreadable blobs: run rucket verify",
                 backup.name,
                 len(made.problems),
             )
         for name in made.damaged:
             _logger.warning("older backup %s cannot be restored, because rows are missing", name)
         if made.expiry_problem:
-            _logger.warning("older backups can't be removed: %s", made.expiry_problem)
+            _logger.warning("cannot delete older backups: %s", made.expiry_problem)
 
     @contextmanager
     def _losing_no_file(self) -> Iterator[None]:
@@ -88,7 +88,7 @@ class ConfiguredBackups(Backups):
             yield
         except FileNotFoundError as error:
             raise BackupTargetError(
-                f"{self._settings.backup.target} lost a file while a backup was being made: {error}"
+                f"a file disappeared from {self._settings.backup.target} during the backup: {error}"
             ) from error
 
     def _open_target(self) -> BackupTarget:

@@ -7,9 +7,10 @@ from typing import Final
 from rucket.cli import admin_bucket, admin_device, admin_job, admin_policy, admin_user
 from rucket.cli.command_group import command_group
 
-_EPILOG: Final = """The root user's key is read from RUCKET_ACCESS_KEY and RUCKET_SECRET_KEY, else
-from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; or, with --config FILE, from the server's settings
-file. Without any of them, a server on this machine is asked with the default key.
+_EPILOG: Final = """These commands need the root user's credentials. They are read from the server's
+configuration file if you pass --config FILE. Otherwise, they are read from RUCKET_ACCESS_KEY and
+RUCKET_SECRET_KEY, or from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. If none of these is set, the
+default credentials are used for a server on this machine.
 
 \b
   rucket admin user create alice --display-name "Alice"

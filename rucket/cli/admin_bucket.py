@@ -20,9 +20,11 @@ from rucket.cli.admin_options import (
 )
 from rucket.cli.command_group import command_group
 
-app = command_group("bucket", "List the buckets of all users, and give one to another user.")
+app = command_group(
+    "bucket", "List the buckets of all users, or transfer a bucket to another user."
+)
 replication = command_group(
-    "replication", "Show the replication of buckets, and retry refused objects."
+    "replication", "Show the status of bucket replication, or retry rejected objects."
 )
 
 BucketArgument: TypeAlias = Annotated[
@@ -53,8 +55,8 @@ def list_buckets(
 
 @app.command("give")
 def give(
-    name: Annotated[str, typer.Argument(metavar="BUCKET", help="The bucket.")],
-    user: Annotated[str, typer.Argument(metavar="USER", help="The new owner.")],
+    name: Annotated[str, typer.Argument(metavar="BUCKET", help="Name of the bucket.")],
+    user: Annotated[str, typer.Argument(metavar="USER", help="Name of the new owner.")],
     endpoint: EndpointOption = None,
     config: ConfigOption = None,
 ) -> None:
@@ -98,7 +100,10 @@ def retry(
     bucket: BucketArgument,
     *,
     compare_all: Annotated[
-        bool, typer.Option("--all", help="Compare all versions with what the targets have.")
+        bool,
+        typer.Option(
+            "--all", help="Compare all versions with the targets and send any that are missing."
+        ),
     ] = False,
     endpoint: EndpointOption = None,
     config: ConfigOption = None,
@@ -110,4 +115,6 @@ def retry(
     )
     end_with_json(answer, output)
     targets = ", ".join(target or "this server" for target in answer["targets"])
-    typer.echo(f"asked for: {targets}" if targets else f"{bucket} has no replication rules")
+    typer.echo(
+        f"retry requested for: {targets}" if targets else f"{bucket} has no replication rules"
+    )

@@ -96,7 +96,7 @@ class AdminClient:
             raw_path = "/".join((prefix, *(quote(segment, safe="") for segment in path))).encode()
             raw_query = urlencode(query or {}).encode()
         except UnicodeEncodeError as error:  # undecodable bytes on the command line
-            raise ConfigurationError(f"{error.object!r} isn't written in UTF-8") from error
+            raise ConfigurationError(f"{error.object!r} is not valid UTF-8") from error
         content = b"" if body is None else json.dumps(body).encode()
         host = self._endpoint.netloc.rpartition("@")[2]
         headers = {"host": host}
@@ -124,20 +124,20 @@ class AdminClient:
             raise _refused(refusal, self._note) from None
         except TimeoutError as error:
             raise OperatingError(
-                f"{url} took the request, but didn't answer within {timeout_s:g} s: it may have "
-                "been carried out. See the server's log"
+                f"{url} accepted the request but did not respond within {timeout_s:g} s. The "
+                "request may have been executed: check the server's log"
             ) from error
         except (OSError, HTTPException) as error:
             reason = error.reason if isinstance(error, URLError) else error
             if isinstance(reason, ssl.SSLCertVerificationError):
                 raise OperatingError(
-                    f"the certificate at {url} isn't trusted: {reason}. "
-                    "Name a host that it is for (-e), set SSL_CERT_FILE to your own authority's, "
-                    "or, on the server's machine, give only its settings file (-c)"
+                    f"the certificate at {url} isn't trusted: {reason}. Use a host name that the "
+                    "certificate covers (-e), set SSL_CERT_FILE to your CA certificate, or run "
+                    "the command on the server's machine with only its configuration file (-c)"
                 ) from error
             raise OperatingError(
-                f"no answer from {url}: {reason}. "
-                "Is a server running there (rucket serve)? Choose another one with -e"
+                f"no response from {url}: {reason}. Check that a server is running there (rucket "
+                "serve), or choose another server with -e"
                 + (f". {self._note}" if self._note else "")
             ) from error
 
@@ -198,7 +198,10 @@ def _refused(refusal: HTTPError, note: str) -> OperatingError:
             code, message = f"HTTP {refusal.code}", refusal.reason
     hint = ""
     if refusal.code == HTTPStatus.FORBIDDEN:
-        hint = ". This takes the root user's key: set RUCKET_ACCESS_KEY and RUCKET_SECRET_KEY"
+        hint = (
+            ". This command requires the root user's key: set RUCKET_ACCESS_KEY and "
+            "RUCKET_SECRET_KEY"
+        )
     # Plain HTTP sent to a TLS port is answered with 400.
     if note and refusal.code in {HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN}:
         hint += f". {note}"

@@ -27,12 +27,14 @@ if TYPE_CHECKING:
 _EXIT_NOT_CONFIRMED: Final = 1
 _GIB: Final = 1 << 30
 
-_FORGET_HELP: Final = """Forget a dead device.
+_FORGET_HELP: Final = """Forget a failed device.
 
-Lists the objects that are lost with the device, and changes nothing without --yes. Once it is
-forgotten, metrics, `rucket verify` and `rucket backup` leave it out. Lost objects stay in their
-buckets, and answer 503 until they are uploaded again or deleted. In a cluster nothing is lost:
-other nodes have replicas, and this node gets them from its next start on.
+The command lists the objects that were lost with the device. It changes nothing unless you pass
+--yes. Metrics, `rucket verify` and `rucket backup` ignore a forgotten device. Lost objects stay in
+their buckets and return 503 until you upload them again or delete them.
+
+In a cluster, nothing is lost because other nodes have replicas. This node fetches them after its
+next start.
 """
 
 _FORGET_EPILOG: Final = """Examples:
@@ -41,10 +43,10 @@ _FORGET_EPILOG: Final = """Examples:
   rucket admin device forget 2
   rucket admin device forget /mnt/disk2 --yes
 
-Exit codes: 0 done; 1 nothing was changed: --yes is missing, or the server refuses.
+Exit codes: 0 on success, 1 if nothing was changed because --yes is missing or the server refused.
 """
 
-app = command_group("device", "List the devices of a server, and forget a dead one.")
+app = command_group("device", "List the devices of a server, or forget a failed device.")
 
 
 @app.command("list")
@@ -71,7 +73,10 @@ def forget(
     name: Annotated[str, typer.Argument(metavar="NAME", help="The device's number or path.")],
     *,
     yes: Annotated[
-        bool, typer.Option("--yes", help="Forget it; else only the lost objects are listed.")
+        bool,
+        typer.Option(
+            "--yes", help="Forget the device. Without this option, only list the lost objects."
+        ),
     ] = False,
     endpoint: EndpointOption = None,
     config: ConfigOption = None,
@@ -97,9 +102,10 @@ def forget(
         why = "; other nodes have copies of what was there" if others_have_copies else ""
         typer.echo(f"with device {number}, {what}{why}")
         typer.echo(
-            "it is forgotten: take it out of storage.devices, or mount another disk in its place"
+            "the device is forgotten: remove it from storage.devices, or mount another disk in "
+            "its place"
             if yes
-            else "nothing was changed; --yes forgets it"
+            else "nothing was changed: pass --yes to forget the device"
         )
     if not yes:
         raise typer.Exit(_EXIT_NOT_CONFIRMED)
@@ -111,7 +117,7 @@ def _number_of(client: AdminClient, name: str) -> int:
         if name in (str(each["number"]), each["path"]):
             return int(each["number"])
     known = ", ".join(f"{each['number']} ({each['path']})" for each in devices)
-    raise ConfigurationError(f"there is no device {name}; there are {known}")
+    raise ConfigurationError(f"there is no device {name}. Known devices: {known}")
 
 
 def _describe(lost: dict[str, Any]) -> str:

@@ -30,11 +30,11 @@ _PAUSE_EPILOG: Final = """Examples:
 """
 
 app = command_group(
-    "job", "See the background jobs of a server or cluster, pause them, and start them by hand."
+    "job", "List, pause, resume and start the background jobs of a server or cluster."
 )
 
 NameArgument = Annotated[
-    str, typer.Argument(metavar="NAME", help="As rucket admin job list shows it.")
+    str, typer.Argument(metavar="NAME", help="Job name, as shown by rucket admin job list.")
 ]
 
 
@@ -80,7 +80,7 @@ def resume(
 def start(name: NameArgument, endpoint: EndpointOption = None, config: ConfigOption = None) -> None:
     """Run a job now instead of waiting for its next scheduled run."""
     connect(endpoint, config).request("POST", "jobs", name, "start")
-    typer.echo(f"{name} begins within seconds")
+    typer.echo(f"{name} will start within seconds")
 
 
 def _switch(
@@ -89,7 +89,7 @@ def _switch(
     body = {"paused": is_paused}
     answer = connect(endpoint, config).request("POST", "jobs", name, body=body)
     end_with_json(answer, output)
-    typer.echo(f"{name} is paused" if is_paused else f"{name} goes on")
+    typer.echo(f"{name} is paused" if is_paused else f"{name} is resumed")
 
 
 def _print(answer: dict[str, Any], output: Format) -> None:
@@ -113,7 +113,9 @@ def _print(answer: dict[str, Any], output: Format) -> None:
     for node, jobs in answer["nodes"].items():
         if jobs is None:
             typer.echo(
-                f"{node}: its jobs aren't known: it is down, or runs an older version", err=True
+                f"{node}: job status is unavailable, because the node is down or runs an older "
+                "version",
+                err=True,
             )
 
 

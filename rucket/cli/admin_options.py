@@ -47,15 +47,15 @@ ConfigOption: TypeAlias = Annotated[
         "[default: ./rucket.toml, else /etc/rucket/rucket.toml]",
     ),
 ]
-FormatOption: TypeAlias = Annotated[
-    Format, typer.Option("-f", "--format", help="How to print the answer.")
-]
+FormatOption: TypeAlias = Annotated[Format, typer.Option("-f", "--format", help="Output format.")]
 Column: TypeAlias = "str | Callable[[dict[str, Any]], object]"
 
-UserArgument: TypeAlias = Annotated[str, typer.Argument(metavar="USER", help="The user's name.")]
+UserArgument: TypeAlias = Annotated[str, typer.Argument(metavar="USER", help="Name of the user.")]
 AccessKeyIdOption: TypeAlias = Annotated[
     str | None,
-    typer.Option("--access-key-id", metavar="ID", help="The new access key.  [default: generated]"),
+    typer.Option(
+        "--access-key-id", metavar="ID", help="ID of the new access key.  [default: generated]"
+    ),
 ]
 SecretOption: TypeAlias = Annotated[
     bool,
@@ -76,7 +76,7 @@ def read_secret(wanted: bool) -> dict[str, str]:  # noqa: FBT001 -- an option as
         return {}
     secret = typer.get_text_stream("stdin").readline().rstrip("\r\n")
     if not secret:
-        raise ConfigurationError("--secret-from-stdin: standard input has no first line")
+        raise ConfigurationError("--secret-from-stdin: the first line of standard input is empty")
     return {"secret_access_key": secret}
 
 
@@ -153,4 +153,4 @@ def print_table(rows: Iterable[dict[str, Any]], columns: Mapping[str, Column]) -
 def print_new_access_key(answer: dict[str, Any]) -> None:
     """Prints a new access key and its secret, which is shown only once."""
     print_fields({"access key": answer["access_key_id"], "secret key": answer["secret_access_key"]})
-    typer.echo("Keep the secret: it can't be shown again.", err=True)
+    typer.echo("Save the secret now: it can't be shown again.", err=True)

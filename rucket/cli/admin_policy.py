@@ -23,7 +23,9 @@ app = command_group("policy", "Explain which requests policies, ownership and AC
 
 PolicyOption: TypeAlias = Annotated[
     Path | None,
-    typer.Option(metavar="FILE", help="Try this bucket policy in place of the bucket's own."),
+    typer.Option(
+        metavar="FILE", help="Test this bucket policy instead of the bucket's current policy."
+    ),
 ]
 
 _EXIT_REFUSED: Final = 3
@@ -38,29 +40,29 @@ _EPILOG = """\b
 @app.command("simulate", epilog=_EPILOG)
 def simulate(
     action: Annotated[
-        str, typer.Argument(metavar="ACTION", help="An action of S3, such as s3:GetObject.")
+        str, typer.Argument(metavar="ACTION", help="S3 action, such as s3:GetObject.")
     ],
     resource: Annotated[
         str, typer.Argument(metavar="BUCKET[/KEY]", help="The bucket or object of the request.")
     ],
     *,
     user: Annotated[
-        str, typer.Option(metavar="NAME", help="The user.  [default: an anonymous request]")
+        str, typer.Option(metavar="NAME", help="User who sends the request.  [default: anonymous]")
     ] = "",
-    version_id: Annotated[str, typer.Option(metavar="ID", help="A version of the object.")] = "",
+    version_id: Annotated[str, typer.Option(metavar="ID", help="Version ID of the object.")] = "",
     source_ip: Annotated[
         str, typer.Option(metavar="ADDRESS", help="The client's address.")
     ] = "127.0.0.1",
     no_tls: Annotated[
-        bool, typer.Option("--no-tls", help="The request comes by plain HTTP.")
+        bool, typer.Option("--no-tls", help="Simulate a request over plain HTTP.")
     ] = False,
     header: Annotated[
         list[str] | None,
-        typer.Option(metavar="NAME=VALUE", help="A header of the request; repeatable."),
+        typer.Option(metavar="NAME=VALUE", help="Request header. Can be repeated."),
     ] = None,
     query: Annotated[
         list[str] | None,
-        typer.Option(metavar="NAME=VALUE", help="A query parameter of the request; repeatable."),
+        typer.Option(metavar="NAME=VALUE", help="Query parameter. Can be repeated."),
     ] = None,
     policy: PolicyOption = None,
     exit_code: Annotated[
@@ -105,7 +107,10 @@ def _print_decision(answer: dict[str, Any], output: Format) -> None:
     }
     print_fields(fields)
     if not answer.get("object_exists", True):
-        typer.echo("The object doesn't exist: users who may list the bucket get 404, others 403.")
+        typer.echo(
+            "The object doesn't exist. Users who may list the bucket get 404, and all other "
+            "users get 403."
+        )
 
 
 def _pairs(option: str, texts: list[str] | None) -> dict[str, str]:
@@ -113,7 +118,7 @@ def _pairs(option: str, texts: list[str] | None) -> dict[str, str]:
     for text in texts or ():
         name, separator, value = text.partition("=")
         if not separator or not name:
-            raise typer.BadParameter(f"{option} {text}: write NAME=VALUE")
+            raise typer.BadParameter(f"{option} {text}: expected NAME=VALUE")
         found[name] = value
     return found
 

@@ -65,13 +65,16 @@ def show_user(
 def create_user(
     user: UserArgument,
     *,
-    display_name: Annotated[str | None, typer.Option(help="For people.")] = None,
-    email: Annotated[str | None, typer.Option(help="Unique among users.")] = None,
+    display_name: Annotated[str | None, typer.Option(help="Human-readable name.")] = None,
+    email: Annotated[str | None, typer.Option(help="Email address, which must be unique.")] = None,
     canonical_id: Annotated[
-        str | None, typer.Option(metavar="ID", help="64 hexadecimal digits.  [default: generated]")
+        str | None,
+        typer.Option(
+            metavar="ID", help="Canonical ID (64 hexadecimal digits).  [default: generated]"
+        ),
     ] = None,
     no_access_key: Annotated[
-        bool, typer.Option("--no-access-key", help="Create no access key yet.")
+        bool, typer.Option("--no-access-key", help="Do not create an access key.")
     ] = False,
     access_key_id: AccessKeyIdOption = None,
     secret_from_stdin: SecretOption = False,
@@ -99,8 +102,10 @@ def create_user(
 @app.command("update")
 def update_user(
     user: UserArgument,
-    display_name: Annotated[str | None, typer.Option(help="For people.")] = None,
-    email: Annotated[str | None, typer.Option(help="Unique among users; '' for none.")] = None,
+    display_name: Annotated[str | None, typer.Option(help="Human-readable name.")] = None,
+    email: Annotated[
+        str | None, typer.Option(help="Email address, which must be unique. Use '' to remove it.")
+    ] = None,
     endpoint: EndpointOption = None,
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
@@ -108,7 +113,7 @@ def update_user(
     """Change a user's display name or e-mail address."""
     body = given(display_name=display_name, email=email)
     if not body:
-        raise typer.BadParameter("say what to change: --display-name or --email")
+        raise typer.BadParameter("nothing to change: pass --display-name or --email")
     _print_user(connect(endpoint, config).request("PATCH", "users", user, body=body), output)
 
 
@@ -118,7 +123,7 @@ def disable_user(
 ) -> None:
     """Disable the access keys of a user and of all IAM users in its account."""
     connect(endpoint, config).request("PATCH", "users", user, body={"disabled": True})
-    typer.echo(f"{user} is disabled; rucket admin user enable {user} undoes it")
+    typer.echo(f"{user} is disabled. To undo this, run rucket admin user enable {user}")
 
 
 @app.command("enable")
@@ -192,7 +197,7 @@ def create_access_key(
 @access_keys.command("delete")
 def delete_access_key(
     user: UserArgument,
-    access_key_id: Annotated[str, typer.Argument(metavar="ID", help="The access key.")],
+    access_key_id: Annotated[str, typer.Argument(metavar="ID", help="ID of the access key.")],
     endpoint: EndpointOption = None,
     config: ConfigOption = None,
 ) -> None:

@@ -21,30 +21,30 @@ if TYPE_CHECKING:
 
 app = typer.Typer(add_completion=False, rich_markup_mode=None)
 
-_HELP: Final = """Make a backup while the server runs.
+_HELP: Final = """Create a backup while the server is running.
 
-A backup of a cluster, or to another S3 store, has all objects of the store with their versions, its
-buckets, users and policies, and is restored into a cluster of any size. Make it where earlier
-backups are: only new data is copied, and the oldest backups beyond --keep are removed.
+A backup of a cluster, or a backup to another S3 store, contains all objects and their versions,
+buckets, users and policies. You can restore it to a cluster of any size. If you reuse a target,
+only new data is copied, and the oldest backups beyond --keep are deleted.
 
-A backup of a single server into a directory has the files of its data directory, of one moment. A
-second one into the same directory replaces the first when it is complete.
+A backup of a standalone server to a directory is a point-in-time copy of its data directory. A new
+backup to the same directory replaces the previous backup once it is complete.
 
-An interrupted backup leaves earlier ones as they are. Backups hold secrets. The settings of
-[backup] say how another S3 store is reached.
+An interrupted backup does not affect earlier backups. Backups contain secrets, so protect them.
+Configure access to another S3 store in the [backup] section.
 """
 
 _EPILOG: Final = """Examples:
 
 \b
-  rucket backup                             to backup.target of the settings
+  rucket backup                             back up to the configured backup.target
   rucket backup s3://backups/rucket
   rucket backup -d /srv/rucket /mnt/backup
   rucket verify /mnt/backup
   rucket restore /mnt/backup
 
-Exit codes: 0 done; 1 a file or blob couldn't be read or written: no backup was made; 2 wrong
-directories or command line.
+Exit codes: 0 on success, 1 if no backup was created because a read or write failed, 2 for an
+invalid directory or command line.
 """
 
 
@@ -54,18 +54,18 @@ def backup(
         str | None,
         typer.Argument(
             metavar="[TARGET]",
-            help="A directory, or s3://BUCKET/PREFIX. Empty, or with earlier backups.",
+            help="Directory or s3://BUCKET/PREFIX. It must be empty or contain earlier backups.",
         ),
     ] = None,
     config: SettingsFileOption = None,
     data_dir: DataDirOption = None,
     keep: Annotated[
         int | None,
-        typer.Option("--keep", min=1, help="Backups of a cluster that are kept: backup.keep."),
+        typer.Option("--keep", min=1, help="Number of cluster backups to retain (backup.keep)."),
     ] = None,
     *,
     skip_damaged: Annotated[
-        bool, typer.Option("--skip-damaged", help="Leave out blobs that can't be read.")
+        bool, typer.Option("--skip-damaged", help="Skip blobs that cannot be read.")
     ] = False,
     recheck: Annotated[
         bool,
@@ -79,7 +79,7 @@ def backup(
     configure_logging("warning", pretty=True, process="backup")
     place = target or settings.backup.target
     if not place:
-        raise ConfigurationError("no target: name a directory or s3://BUCKET, or set backup.target")
+        raise ConfigurationError("no target: pass a directory or s3://BUCKET, or set backup.target")
     if (
         place == settings.backup.target
         or keep is not None
@@ -95,7 +95,7 @@ def backup(
         )
     manifest = report.manifest
     typer.echo(
-        f"{target} shows record {manifest.position}: {manifest.blob_count} blobs, "
+        f"backed up record {manifest.position} to {target}: {manifest.blob_count} blobs, "
         f"{manifest.blob_bytes} bytes; {report.copied_count} of them were copied"
     )
     if report.forgotten_count:
@@ -115,6 +115,6 @@ def _print_made(place: str, made: MadeBackup) -> None:
     for name in made.damaged:
         typer.echo(f"older backup {name} cannot be restored, because rows are missing")
     if made.expiry_problem:
-        typer.echo(f"older backups can't be removed: {made.expiry_problem}")
+        typer.echo(f"cannot delete older backups: {made.expiry_problem}")
     for blob_id, why in made.problems.items():
         typer.echo(f"LEFT OUT  blob {blob_id}: {why}")

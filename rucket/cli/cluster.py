@@ -151,9 +151,9 @@ def list_nodes(
     placement = answer.get("placement", {})
     for name, choice in sorted(placement.get("differing", {}).items()):
         typer.echo(
-            f"{name} is set to {choice}; the cluster keeps to "
-            f"{placement['agreed'] or 'what it had before'} until all nodes are set alike "
-            "(cluster.copies, cluster.placement)",
+            f"{name} is set to {choice}, but the cluster uses "
+            f"{placement['agreed'] or 'its previous placement'} until all nodes have the same "
+            "cluster.copies and cluster.placement",
             err=True,
         )
 
@@ -161,7 +161,8 @@ def list_nodes(
 @app.command("add-node", epilog=_ADD_EPILOG)
 def add_node(
     node: Annotated[
-        str, typer.Argument(metavar="NAME=HOST:PORT", help="The node, and where others reach it.")
+        str,
+        typer.Argument(metavar="NAME=HOST:PORT", help="Name and cluster address of the new node."),
     ],
     *,
     may_vote: Annotated[
@@ -179,7 +180,9 @@ def add_node(
     """
     name, equals, address = node.partition("=")
     if not equals:
-        raise ConfigurationError(f"{node!r} is not NAME=HOST:PORT; write node-4=10.0.0.4:9002")
+        raise ConfigurationError(
+            f"{node!r} is not NAME=HOST:PORT. Use a value such as node-4=10.0.0.4:9002"
+        )
     body = {"name": name, "address": address, "may_vote": may_vote, "dry_run": is_planned}
     answer = connect(endpoint, config).request("POST", "nodes", body=body, prefix=CLUSTER_PREFIX)
     _print_change(answer, "is a node of the cluster", output)
@@ -190,7 +193,8 @@ def remove_node(
     name: NodeArgument,
     *,
     is_lost: Annotated[
-        bool, typer.Option("--force", help="Drop a lost node. Data that only it has is lost.")
+        bool,
+        typer.Option("--force", help="Remove a lost node. Data stored only on that node is lost."),
     ] = False,
     is_planned: DryRunOption = False,
     endpoint: EndpointOption = None,
@@ -216,8 +220,8 @@ def remove_node(
     _print_change(answer, "is gone" if is_lost else "is leaving; its data moves to others", output)
     if not (is_lost or answer.get("is_there", True)):
         typer.echo(
-            f"{name} doesn't answer, so its data can't be copied. Start it, or, if it is lost, "
-            "use --force",
+            f"{name} is not responding, so its data cannot be copied. Start it, or use --force "
+            "if it is lost",
             err=True,
         )
 
@@ -234,9 +238,10 @@ def maintenance(
     name: NodeArgument,
     *,
     duration: Annotated[
-        str, typer.Option("--for", metavar="TIME", help="Duration, as 90m, 2h or 1d.")
+        str,
+        typer.Option("--for", metavar="TIME", help="Length of the window, such as 90m, 2h or 1d."),
     ] = "",
-    is_over: Annotated[bool, typer.Option("--end", help="End the maintenance.")] = False,
+    is_over: Annotated[bool, typer.Option("--end", help="End the maintenance window.")] = False,
     endpoint: EndpointOption = None,
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
@@ -247,14 +252,16 @@ def maintenance(
     for cluster.out_after_s.
     """
     if bool(duration) == is_over:
-        raise ConfigurationError("say how long the node may be away (--for 2h), or --end")
+        raise ConfigurationError(
+            "pass either the length of the maintenance window (--for 2h) or --end"
+        )
     body = {"duration_s": 0 if is_over else _seconds(duration)}
     answer = connect(endpoint, config).request(
         "POST", "nodes", name, "maintenance", body=body, prefix=CLUSTER_PREFIX
     )
     end_with_json(answer, output)
     if is_over:
-        typer.echo(f"{name} isn't in maintenance any more")
+        typer.echo(f"{name} is no longer in maintenance")
     else:
         typer.echo(f"in maintenance: {_announced((name, answer['maintenance_until_ms']))}")
 
@@ -266,7 +273,10 @@ def finish_upgrade(
     output: FormatOption = Format.TEXT,
     *,
     dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Show whether it can be finished, and change nothing.")
+        bool,
+        typer.Option(
+            "--dry-run", help="Check whether the upgrade can be finalized, and change nothing."
+        ),
     ] = False,
 ) -> None:
     """Finalize an upgrade of a cluster or standalone server, enabling the new on-disk formats.
@@ -280,7 +290,7 @@ def finish_upgrade(
     if answer["is_finished"]:
         typer.echo(f"the upgrade is finished; cluster version {answer['cluster_version']}")
     else:
-        typer.echo(f"the upgrade isn't finished: {answer['hindrance'] or 'nothing hinders it'}")
+        typer.echo(f"the upgrade isn't finished: {answer['hindrance'] or 'it can be finished now'}")
 
 
 @app.command(epilog=_LOCATE_EPILOG)
@@ -289,7 +299,8 @@ def locate(
     key: Annotated[str, typer.Argument(metavar="KEY")],
     *,
     version_id: Annotated[
-        str | None, typer.Option("--version-id", help="The version.  [default: the newest]")
+        str | None,
+        typer.Option("--version-id", help="Version ID of the object.  [default: the newest]"),
     ] = None,
     endpoint: EndpointOption = None,
     config: ConfigOption = None,
@@ -303,7 +314,7 @@ def locate(
     answer = client.request("GET", "objects", prefix=CLUSTER_PREFIX, query=query)
     end_with_json(answer, output)
     if answer["is_inline"]:
-        typer.echo("with the metadata, on all nodes")
+        typer.echo("stored inline with the metadata, on all nodes")
         return
     columns: dict[str, Column] = {
         "blob": "blob_id",
@@ -317,7 +328,7 @@ def locate(
     )
     left_count = answer["blob_count"] - len(answer["blobs"])
     if left_count:
-        typer.echo(f"and {left_count:,} blobs more", err=True)
+        typer.echo(f"and {left_count:,} more blobs", err=True)
 
 
 @app.command(epilog=_REBALANCE_EPILOG)
@@ -356,7 +367,9 @@ def rebalance(
 def recover(
     data_dir: Annotated[
         Path,
-        typer.Option("-d", "--data-dir", metavar="DIR", help="That of the node to go on with."),
+        typer.Option(
+            "-d", "--data-dir", metavar="DIR", help="Data directory of the surviving node."
+        ),
     ],
     *,
     is_confirmed: ConfirmedOption = False,
@@ -371,17 +384,17 @@ def recover(
     fields = {
         "cluster": ", ".join(leaving.members),
         "commands": f"{leaving.command_count:,}",
-        "of these": f"{leaving.added_count:,} that may never have been answered",
+        "of these": f"{leaving.added_count:,} that may never have been acknowledged",
     }
     print_fields(fields)
     if not is_confirmed:
-        typer.echo("nothing was changed: --yes does it")
+        typer.echo("nothing was changed: pass --yes to proceed")
         raise typer.Exit(1)
-    typer.echo(f"done; its journal is kept in {leaving.journal}")
+    typer.echo(f"done; the node's Raft log is kept in {leaving.journal}")
     if leaving.has_only_share:
         typer.echo(
             "This node has only its share of the objects. Run rucket cluster keep-blobs on the "
-            "other nodes that are left, and start all of them as a cluster."
+            "other surviving nodes, and then start all nodes as a cluster."
         )
 
 
@@ -389,7 +402,9 @@ def recover(
 def keep_blobs(
     data_dir: Annotated[
         Path,
-        typer.Option("-d", "--data-dir", metavar="DIR", help="That of one of the other nodes."),
+        typer.Option(
+            "-d", "--data-dir", metavar="DIR", help="Data directory of another surviving node."
+        ),
     ],
     *,
     is_confirmed: ConfirmedOption = False,
@@ -401,7 +416,7 @@ def keep_blobs(
     """
     kept = keep_blobs_alone(data_dir, is_confirmed=is_confirmed)
     if not is_confirmed:
-        typer.echo("nothing was changed: --yes does it")
+        typer.echo("nothing was changed: pass --yes to proceed")
         raise typer.Exit(1)
     typer.echo(f"done; the node's other files are kept in {kept}")
 
@@ -417,7 +432,9 @@ def _seconds(text: str) -> int:
     """Converts a duration such as ``2h`` to seconds."""
     number, unit = text[:-1], text[-1:]
     if unit not in _SECONDS or not (number.isascii() and number.isdecimal() and int(number)):
-        raise ConfigurationError(f"{text!r} is no duration; write 90m, 2h or 1d")
+        raise ConfigurationError(
+            f"{text!r} is not a valid duration. Use a value such as 90m, 2h or 1d"
+        )
     return int(number) * _SECONDS[unit]
 
 

@@ -27,7 +27,7 @@ PREFIX = "/_geo"
 
 app = command_group(
     "geo",
-    "Show replication between regions, join a region, and settle conflicts.",
+    "Show multi-region replication status, join a region, and resolve conflicts.",
     has_completion=True,
 )
 
@@ -37,7 +37,7 @@ _STATUS_EPILOG = """\b
 """
 
 _JOIN_EPILOG = """\b
-  rucket geo join          what would happen
+  rucket geo join          show what would change
   rucket geo join --yes
 """
 
@@ -69,7 +69,8 @@ def status(
     joined = (
         "yes"
         if answer["is_joined"]
-        else f"{region} hasn't joined: it has objects of its own. Merge them with rucket geo join."
+        else f"{region} hasn't joined because it already has objects. Merge them with rucket geo "
+        "join."
     )
     fields = {
         "region": region,
@@ -116,7 +117,7 @@ def join(
     }
     print_fields(fields)
     if answer["is_planned"]:
-        typer.echo("nothing was changed: --yes does it")
+        typer.echo("nothing was changed: pass --yes to proceed")
         raise typer.Exit(1)
     typer.echo("joined; see rucket geo status")
 
@@ -124,7 +125,8 @@ def join(
 @app.command()
 def conflicts(
     bucket: Annotated[
-        str, typer.Option("--bucket", metavar="NAME", help="Only conflicts of this bucket.")
+        str,
+        typer.Option("--bucket", metavar="NAME", help="List only the conflicts in this bucket."),
     ] = "",
     endpoint: EndpointOption = None,
     config: ConfigOption = None,
@@ -147,13 +149,13 @@ def conflicts(
         return
     for renamed in answer["buckets"]:
         typer.echo(
-            f"bucket {renamed['name']} was made by two owners; the one made later is "
-            f"{renamed['renamed_to']} now"
+            f"bucket {renamed['name']} was created by two owners, so the newer bucket was "
+            f"renamed to {renamed['renamed_to']}"
         )
     for renamed in answer.get("users", []):
         typer.echo(
-            f"there were two users called {renamed['name']}; the one made later is "
-            f"{renamed['renamed_to']} now"
+            f"two users were called {renamed['name']}, so the newer user was renamed to "
+            f"{renamed['renamed_to']}"
         )
     if not versions:
         typer.echo("No conflicting object versions.")
@@ -172,10 +174,10 @@ def conflicts(
 
 @app.command(epilog=_RESTORE_EPILOG)
 def restore(
-    bucket: Annotated[str, typer.Argument(metavar="BUCKET", help="The bucket.")],
-    key: Annotated[str, typer.Argument(metavar="KEY", help="The key.")],
+    bucket: Annotated[str, typer.Argument(metavar="BUCKET", help="Name of the bucket.")],
+    key: Annotated[str, typer.Argument(metavar="KEY", help="Object key.")],
     conflict_id: Annotated[
-        str, typer.Argument(metavar="ID", help="The id, as rucket geo conflicts shows it.")
+        str, typer.Argument(metavar="ID", help="Conflict ID, as shown by rucket geo conflicts.")
     ],
     endpoint: EndpointOption = None,
     config: ConfigOption = None,
@@ -188,7 +190,7 @@ def restore(
 
 @app.command(epilog=_BUCKET_EPILOG)
 def bucket(
-    name: Annotated[str, typer.Argument(metavar="BUCKET", help="Its name.")],
+    name: Annotated[str, typer.Argument(metavar="BUCKET", help="Name of the bucket.")],
     home: Annotated[
         str | None, typer.Option("--home", metavar="REGION", help="The bucket's home region.")
     ] = None,
@@ -196,14 +198,14 @@ def bucket(
         str | None,
         typer.Option(
             metavar="Local|Regional|Global",
-            help="Global: writes wait until a majority of the regions has them.",
+            help="Consistency level. With Global, writes wait for a majority of regions.",
         ),
     ] = None,
     reads: Annotated[
         str | None,
         typer.Option(
             metavar="Nearest|LocalFirst|Any|HomeRegion",
-            help="Which region is read from where this one lacks an object.",
+            help="Which region serves a read if this region lacks the object.",
         ),
     ] = None,
     endpoint: EndpointOption = None,

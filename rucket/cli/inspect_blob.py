@@ -20,21 +20,22 @@ from rucket.store.blobs.blob_file_inspection import BlobInspection, inspect_blob
 from rucket.store.blobs.blob_ids import PackedBirth, birth_of
 from rucket.store.blobs.packed.segment_inspection import RecordInspection, inspect_packed_blob
 
-HELP: Final = """Show where a blob is, and which of its blocks are as they were written.
+HELP: Final = """Show the location of a blob and which of its blocks are intact.
 
-BLOB is a file, or the id of a blob in the data directory (its quarantine is looked at, too). The
-data of a blob begins at byte 0 of its file, or of a packed one at the offset shown, and block N
-begins N times the block size behind that: what is good of a damaged one can be cut out with dd.
-Exit code 1 if it is damaged.
+BLOB is a file, or the ID of a blob in the data directory or its quarantine. The data starts at byte
+0 of a blob file, or at the offset shown for a packed blob. Block N starts N times the block size
+after that, so you can extract the intact blocks of a damaged blob with dd.
+
+The exit code is 1 if the blob is damaged.
 """
 
 _EXIT_DAMAGED: Final = 1
 
 
 def inspect_blob_file(
-    blob: Annotated[str, typer.Argument(metavar="BLOB", help="A file or an id.")],
+    blob: Annotated[str, typer.Argument(metavar="BLOB", help="Blob file or blob ID.")],
     data_dir: DataDirOption = None,
-    output: Annotated[Format, typer.Option("-f", "--format", help="How to print.")] = Format.TEXT,
+    output: Annotated[Format, typer.Option("-f", "--format", help="Output format.")] = Format.TEXT,
 ) -> None:
     """Show the location of a blob and which of its blocks are intact."""
     if Path(blob).is_file():

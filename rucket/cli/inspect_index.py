@@ -27,12 +27,13 @@ if TYPE_CHECKING:
 
 HELP: Final = """Show rows of the index.
 
-Without --table: how many rows each table has, and up to which record of the log they show. With
---table: the rows, in the order of their keys. --prefix is text, or hexadecimal digits after 0x;
-with --bucket it is a prefix of the object's key. With -f json, every line is a JSON object.
+Without --table, the command shows the number of rows in each table and the last log record that the
+index has applied. With --table, it shows the table's rows in key order. --prefix is text, or
+hexadecimal digits after 0x. With --bucket, it is a prefix of the object key. With -f json, every
+line is a JSON object.
 
-With --dump, all rows are written to a new file, in the format of a checkpoint: two indexes hold the
-same exactly if their dumps are the same bytes.
+--dump writes all rows to a new file in the checkpoint format. Two indexes have the same content if
+and only if their dumps are identical.
 """
 
 _BY_BUCKET: Final = frozenset({Table.OBJECTS, Table.UPLOADS})
@@ -43,22 +44,22 @@ _HEXADECIMAL: Final = "0x"
 def inspect_index(
     data_dir: DataDirOption = None,
     table: Annotated[
-        str | None, typer.Option("--table", metavar="TABLE", help="The rows of this table.")
+        str | None, typer.Option("--table", metavar="TABLE", help="Show the rows of this table.")
     ] = None,
     bucket: Annotated[
         str | None,
-        typer.Option("--bucket", metavar="NAME", help="Of OBJECTS or UPLOADS, only this bucket's."),
+        typer.Option("--bucket", metavar="NAME", help="Limit OBJECTS or UPLOADS to this bucket."),
     ] = None,
     prefix: Annotated[
-        str, typer.Option("--prefix", metavar="TEXT|0xHEX", help="Only keys that begin with this.")
+        str, typer.Option("--prefix", metavar="TEXT|0xHEX", help="Show only keys with this prefix.")
     ] = "",
     limit: Annotated[
-        int, typer.Option("--limit", metavar="N", min=1, help="Show so many rows at most.")
+        int, typer.Option("--limit", metavar="N", min=1, help="Maximum number of rows to show.")
     ] = 100,
     dump: Annotated[
         Path | None, typer.Option("--dump", metavar="FILE", help="Write all rows to this new file.")
     ] = None,
-    output: Annotated[Format, typer.Option("-f", "--format", help="How to print.")] = Format.TEXT,
+    output: Annotated[Format, typer.Option("-f", "--format", help="Output format.")] = Format.TEXT,
 ) -> None:
     """Show rows of the index."""
     directory = load_settings(None, {"storage": {"data_dir": data_dir}}).storage.directory
@@ -74,7 +75,7 @@ def inspect_index(
 
 def _dump(index: SqliteIndexReader, path: Path) -> None:
     if path.exists():
-        raise ConfigurationError(f"--dump: {path} is there already")
+        raise ConfigurationError(f"--dump: {path} already exists")
     with index.snapshot() as snapshot:
         written = write_dump(OsDisk(), str(path.absolute()), snapshot)
     typer.echo(f"{path} shows record {written.position}: {written.row_count} rows")
@@ -86,7 +87,7 @@ def _table(name: str) -> Table:
     except KeyError:
         names = ", ".join(table.name for table in Table)
         raise ConfigurationError(
-            f"--table: there is no table {name!r}; there are {names}"
+            f"--table: there is no table {name!r}. Choose from {names}"
         ) from None
 
 

@@ -19,25 +19,27 @@ if TYPE_CHECKING:
     from rucket.ports.log import LogEntry
     from rucket.store.wal.reader import SegmentReading
 
-HELP: Final = """Show segments, frames and commands of the log.
+HELP: Final = """Show the segments, frames and commands in the write-ahead log.
 
-PATH is a segment (0000000001.wal), a log directory, or a data directory. A frame is one batch that
-was made durable by one sync; each of its records is a command. With -f json, every line is a JSON
-object with a "kind": segment, frame, record, tail or damage.
+PATH is a segment (0000000001.wal), a log directory or a data directory. A frame is a batch of
+records that were synced together, and each record is a command. With -f json, every line is a JSON
+object whose "kind" is segment, frame, record, tail or damage.
 """
 
 _LOG_DIRECTORY: Final = "wal"
 
 
 def inspect_log(
-    path: Annotated[Path, typer.Argument(metavar="PATH", help="A segment or a directory.")],
+    path: Annotated[
+        Path, typer.Argument(metavar="PATH", help="Segment file, log directory or data directory.")
+    ],
     first: Annotated[
-        int, typer.Option("--from", metavar="N", min=1, help="Begin with this record.")
+        int, typer.Option("--from", metavar="N", min=1, help="Start at this record.")
     ] = 1,
     limit: Annotated[
-        int, typer.Option("--limit", metavar="N", min=1, help="Show so many records at most.")
+        int, typer.Option("--limit", metavar="N", min=1, help="Maximum number of records to show.")
     ] = 100,
-    output: Annotated[Format, typer.Option("-f", "--format", help="How to print.")] = Format.TEXT,
+    output: Annotated[Format, typer.Option("-f", "--format", help="Output format.")] = Format.TEXT,
 ) -> None:
     """Show segments, frames and commands of the log."""
     directory, chosen = _segments(path)

@@ -21,18 +21,19 @@ if TYPE_CHECKING:
     from rucket.datadir.data_directory import DataDirectory
     from rucket.store.blobs.packed.segment_walk import FoundRecord
 
-HELP: Final = """List the records of a segment of packed blobs.
+HELP: Final = """List the records in a segment of packed blobs.
 
-SEGMENT is its file, or its id of 12 hexadecimal digits (bytes 2 to 7 of the ids of blobs that were
-first written into it). Data isn't read: `rucket inspect blob ID` does that. An unreadable record
-may be the rest of a write that a crash cut off.
+SEGMENT is a segment file or a segment ID of 12 hexadecimal digits. The segment ID is bytes 2 to 7
+of the ID of any blob that was first written to the segment. This command does not read blob data.
+Use `rucket inspect blob ID` for that. An unreadable record may be left over from a write that a
+crash interrupted.
 """
 
 
 def inspect_segment(
-    segment: Annotated[str, typer.Argument(metavar="SEGMENT", help="A file or an id.")],
+    segment: Annotated[str, typer.Argument(metavar="SEGMENT", help="Segment file or segment ID.")],
     data_dir: DataDirOption = None,
-    output: Annotated[Format, typer.Option("-f", "--format", help="How to print.")] = Format.TEXT,
+    output: Annotated[Format, typer.Option("-f", "--format", help="Output format.")] = Format.TEXT,
 ) -> None:
     """List the records of a segment of packed blobs."""
     directory = load_settings(None, {"storage": {"data_dir": data_dir}}).storage.directory
@@ -41,7 +42,9 @@ def inspect_segment(
     except ValueError:
         segment_id = b""
     if len(segment_id) != SEGMENT_ID_SIZE_BYTES:
-        raise ConfigurationError(f"{segment} is no segment: its id has 12 hexadecimal digits")
+        raise ConfigurationError(
+            f"{segment} is not a segment: a segment ID has 12 hexadecimal digits"
+        )
     lines: list[dict[str, object]] = []
     try:
         for found in _records(directory, segment_id):

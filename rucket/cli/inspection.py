@@ -7,17 +7,17 @@ from typing import Final
 from rucket.cli import inspect_blob, inspect_index, inspect_log, inspect_segment
 from rucket.cli.command_group import command_group
 
-_HELP: Final = """Show what is in the files of a data directory.
+_HELP: Final = """Show the contents of the files in a data directory.
 
-Nothing is changed, and a server may be running. Secrets are never shown, nor the bytes of objects:
-of both only their sizes. docs/on_disk_format.md says what the fields mean.
+These commands change nothing and work while the server is running. Secrets and object data are
+never shown, only their sizes. docs/on_disk_format.md explains the fields.
 """
 
 _EPILOG: Final = """Examples:
 
 \b
   rucket inspect log ./data --from 1200 --limit 10
-  rucket inspect index -d ./data                              tables and how far they are
+  rucket inspect index -d ./data                              row counts and log position
   rucket inspect index -d ./data --table OBJECTS --bucket photos --prefix 2026/
   rucket inspect blob 5f0c… -d ./data
   rucket inspect segment 1f00c0ffee42 -d ./data

@@ -44,21 +44,21 @@ _EXIT_CONFIGURATION_ERROR: Final = 2
 
 _HELP: Final = """Rucket, an S3-compatible object store.
 
-A server is one command (`rucket serve`); after that, any S3 client works with it, and
-`rucket admin` makes users. `rucket verify` and `rucket inspect` look at what is on disk. Every
-command explains itself: rucket COMMAND --help.
+Start a server with `rucket serve` and connect with any S3 client. Use `rucket admin` to create
+users, and `rucket verify` and `rucket inspect` to examine the data on disk. For help on a command,
+run rucket COMMAND --help.
 """
 
 _EPILOG: Final = """Examples:
 
 \b
-  rucket serve -d ./data                           a server on http://127.0.0.1:9000
-  rucket admin user create alice                   a user with an access key
-  aws --endpoint-url http://127.0.0.1:9000 s3 ls   any S3 client
-  rucket verify -d ./data                          look for damage, once the server is stopped
+  rucket serve -d ./data                           start a server on http://127.0.0.1:9000
+  rucket admin user create alice                   create a user with an access key
+  aws --endpoint-url http://127.0.0.1:9000 s3 ls   connect with any S3 client
+  rucket verify -d ./data                          check a stopped server for corruption
 
-Exit codes: 0 done; 1 operating error; 2 wrong setting or command line. RUCKET_DEBUG=1 adds a
-traceback to errors.
+Exit codes: 0 on success, 1 for an operational error, 2 for an invalid setting or command line.
+RUCKET_DEBUG=1 adds a traceback to errors.
 """
 
 

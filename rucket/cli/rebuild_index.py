@@ -15,13 +15,13 @@ from rucket.recovery.rebuild_index import RebuildChoice, rebuild_index
 
 app = typer.Typer(add_completion=False, rich_markup_mode=None)
 
-_HELP: Final = """Build the index of a stopped server again, from a checkpoint and the log.
+_HELP: Final = """Rebuild the index of a stopped server from a checkpoint and the log.
 
-For an index that is damaged or lost. The new index has the same rows. It is built beside the old
-one, and takes its place when it is complete and durable: if this command is interrupted, the old
-one is still there.
+Use this command if the index is damaged or lost. The new index has the same rows. It is built next
+to the old index and replaces it only when it is complete and durable, so an interruption leaves the
+old index in place.
 
-Refused if the new index would lack records that are known to have been acknowledged.
+The command refuses to proceed if the new index would lack acknowledged records.
 """
 
 _EPILOG: Final = """Examples:
@@ -30,8 +30,8 @@ _EPILOG: Final = """Examples:
   rucket rebuild-index -d /srv/rucket
   rucket rebuild-index -d /srv/rucket --from-log
 
-Exit codes: 0 done; 1 checkpoint and log aren't enough, or the disk failed; 2 no data directory, a
-server is using it, or a wrong command line.
+Exit codes: 0 on success, 1 if the checkpoints and log are insufficient or the disk failed, 2 if the
+data directory is missing or in use or the command line is invalid.
 """
 
 
@@ -41,28 +41,29 @@ def rebuild(
     data_dir: DataDirOption = None,
     checkpoint: Annotated[
         Path | None,
-        typer.Option("--from-checkpoint", metavar="FILE", help="Begin with this checkpoint."),
+        typer.Option("--from-checkpoint", metavar="FILE", help="Start from this checkpoint."),
     ] = None,
     *,
     from_log: Annotated[
-        bool, typer.Option("--from-log", help="Use no checkpoint: the log has to be complete.")
+        bool,
+        typer.Option("--from-log", help="Rebuild without a checkpoint. The log must be complete."),
     ] = False,
     accept_loss: Annotated[
         bool,
-        typer.Option("--accept-loss", help="Build it even if acknowledged records are lost."),
+        typer.Option("--accept-loss", help="Rebuild even if acknowledged records are lost."),
     ] = False,
 ) -> None:
     """Rebuild the index of a stopped server."""
     settings = load_settings(config, {"storage": {"data_dir": data_dir}})
     configure_logging("warning", pretty=True, process="rebuild-index")
     if checkpoint is not None and from_log:
-        raise typer.BadParameter("--from-checkpoint and --from-log exclude each other")
+        raise typer.BadParameter("--from-checkpoint and --from-log cannot be combined")
     choice = RebuildChoice(checkpoint, from_log, accept_loss)
     with ProgressBars() as bars:
         rebuilt = rebuild_index(settings.storage.data_dir, choice, bars.show)
     begin = rebuilt.checkpoint_position
     source = f"the checkpoint at record {begin} and the log" if begin else "the log"
-    typer.echo(f"the index is built again from {source}; it shows record {rebuilt.position}")
+    typer.echo(f"rebuilt the index from {source}, up to record {rebuilt.position}")
     if rebuilt.old_position is not None and rebuilt.old_position > rebuilt.position:
         given_up = f"{rebuilt.position + 1} to {rebuilt.old_position}"
-        typer.echo(f"LOST are records {given_up}, which the old index showed")
+        typer.echo(f"LOST records {given_up}, which the old index had applied")

@@ -17,20 +17,21 @@ from rucket.recovery.accept_index import accept_index
 if TYPE_CHECKING:
     from rucket.recovery.accept_index import Acceptance
 
-_HELP: Final = """Repair the log of a data directory that has lost records.
+_HELP: Final = """Repair a data directory whose log has lost records.
 
-Stop the server first. A refused start says which of these commands to use. Without --yes they only
-say what they would do.
+Stop the server first. When a server refuses to start, its error message names the command to use.
+Without --yes, these commands only show their plan.
 """
 
 app = command_group("repair", _HELP)
 app.command("log", help=repair_log.HELP)(repair_log.repair_log)
 
-_ACCEPT_HELP: Final = """Go on from the index: the log has lost records that the index shows.
+_ACCEPT_HELP: Final = """Continue from the index after the log has lost records that the index has
+applied.
 
-The index is verified first. Then the old segments are moved into wal-replaced/, and a new log
-begins behind the last record that the index shows. No sequence number is used twice. Only records
-that the index doesn't show are lost; the command lists them.
+The command first verifies the index. It then moves the old segments to wal-replaced/ and starts a
+new log after the last applied record. No sequence number is reused. Only records that the index has
+not applied are lost, and the command lists them.
 """
 
 _EXIT_NOT_CONFIRMED: Final = 1
@@ -51,13 +52,13 @@ def accept(
         acceptance = accept_index(settings.storage.data_dir, key, bars.show, is_confirmed=yes)
     _print(acceptance)
     if not yes:
-        typer.echo("nothing was changed; --yes does it")
+        typer.echo("nothing was changed: pass --yes to proceed")
         raise typer.Exit(_EXIT_NOT_CONFIRMED)
     typer.echo("done: start the server")
 
 
 def _print(acceptance: Acceptance) -> None:
-    typer.echo(f"the index is whole, and shows record {acceptance.position}")
+    typer.echo(f"the index is intact and has applied record {acceptance.position}")
     if acceptance.log_damage:
         typer.echo(f"the log is damaged: {acceptance.log_damage}")
     elif acceptance.log_last is None:
@@ -67,8 +68,9 @@ def _print(acceptance: Acceptance) -> None:
     if acceptance.given_up_last:
         first = acceptance.position + 1
         typer.echo(
-            f"LOST are records {first} to {acceptance.given_up_last}: acknowledged, not in the "
-            "index, and the log can't be read up to there. rucket inspect log shows the rest"
+            f"LOST records {first} to {acceptance.given_up_last}: they were acknowledged, but "
+            "they are not in the index and the log is unreadable before them. rucket inspect "
+            "log shows the readable records"
         )
     typer.echo(f"{acceptance.segment_count} segments go to wal-replaced/")
     typer.echo(f"the new log begins with record {acceptance.next_sequence_number}")

@@ -22,15 +22,15 @@ if TYPE_CHECKING:
     from rucket.recovery.log_repair import LogRepair
     from rucket.store.wal.repair import Salvage
 
-HELP: Final = """Repair a log with acknowledged records that can't be read.
+HELP: Final = """Repair a log in which acknowledged records are unreadable.
 
-A server doesn't start with such a log. This command says which records are damaged, which are kept,
-and which are given up: the unreadable ones, and all behind them, which depend on them. If the index
-shows the damaged records already, none is given up. The old segments are moved to wal-replaced/,
-never removed. Restoring a backup, where there is one, may lose less.
+A server does not start with such a log. This command shows which records are damaged, kept and
+discarded. It discards the unreadable records and all later records, which depend on them. If the
+index has already applied the damaged records, nothing is discarded. The old segments are moved to
+wal-replaced/ and are never deleted. If you have a backup, restoring it may lose less data.
 
-Without --yes nothing is changed. Exit codes: 0 nothing to repair, or repaired; 1 the log needs a
-repair; 2 the directory can't be used.
+Nothing is changed without --yes. Exit codes: 0 if the log is intact or was repaired, 1 if the log
+needs a repair, 2 if the directory is unusable.
 """
 
 _EXIT_TO_REPAIR: Final = 1
@@ -41,17 +41,20 @@ def repair_log(
     config: SettingsFileOption = None,
     data_dir: Annotated[
         Path | None,
-        typer.Option("-d", "--data-dir", metavar="DIR", help="What to repair: storage.data_dir."),
+        typer.Option(
+            "-d", "--data-dir", metavar="DIR", help="Data directory to repair (storage.data_dir)."
+        ),
     ] = None,
     *,
     is_confirmed: ConfirmedOption = False,
     is_dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Only say what would be done; so it is without --yes.")
+        bool,
+        typer.Option("--dry-run", help="Only show the plan. This is the default without --yes."),
     ] = False,
 ) -> None:
     """Repair a log in which acknowledged records are unreadable."""
     if is_confirmed and is_dry_run:
-        raise typer.BadParameter("--yes and --dry-run contradict each other")
+        raise typer.BadParameter("--yes and --dry-run cannot be combined")
     storage = load_settings(config, {"storage": {"data_dir": data_dir}}).storage
     with offline(storage.data_dir, "stop it first"):
         repairer = LogRepairer(
@@ -74,9 +77,11 @@ def _print(repair: LogRepair, salvage: Salvage) -> None:
         typer.echo(f"PROBLEM   {segment}: {detail}")
     if repair.applied is None:
         typer.echo(f"index     it can't be read: {repair.index_problem}")
-        typer.echo("          afterwards, rucket verify says how it can be built again")
+        typer.echo(
+            "          after the repair, run rucket verify for instructions on rebuilding it"
+        )
     else:
-        typer.echo(f"index     it shows records up to {repair.applied}")
+        typer.echo(f"index     has applied records up to {repair.applied}")
     first, last = salvage.first_sequence_number, salvage.last_sequence_number
     if first <= last:
         typer.echo(f"kept      records {first} to {last}")

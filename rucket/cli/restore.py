@@ -21,21 +21,21 @@ if TYPE_CHECKING:
 
 app = typer.Typer(add_completion=False, rich_markup_mode=None)
 
-_HELP: Final = """Restore a backup. Every byte of it that is used is verified.
+_HELP: Final = """Restore a backup, verifying all data that is read from it.
 
-A backup of a cluster, or in another S3 store, is restored into a cluster of any size, or a single
-server, that runs on this machine and has no buckets and users yet. Run an interrupted restore
-again, and it goes on.
+A cluster backup, or a backup in another S3 store, is restored into a running cluster of any size or
+a standalone server. The server must run on this machine and have no buckets or users yet. To resume
+an interrupted restore, run the command again.
 
-A backup of a single server becomes a data directory, which has to be empty. Devices of the backup
-that storage.devices names at the same paths get their blobs back, and have to be empty, too; all
-other blobs go to the data directory. So do all blobs if -d names another directory than the
-settings do: the devices in the settings belong to that other server. No server starts on a
-directory with an unfinished restore.
+A backup of a standalone server is restored into an empty data directory. Devices that
+storage.devices lists at their original paths get their blobs back and must also be empty. All other
+blobs go to the data directory. If -d differs from the configured data directory, all blobs go
+there, because the configured devices belong to the other server. A server does not start on a
+partially restored directory.
 """
 
-_EPILOG: Final = """Exit codes: 0 done; 1 a file or blob couldn't be read or written, or versions
-were left out; 2 wrong directories or command line, or a cluster that isn't empty.
+_EPILOG: Final = """Exit codes: 0 on success, 1 if a read or write failed or versions were skipped,
+2 for an invalid directory or command line, or a cluster that is not empty.
 """
 
 
@@ -43,16 +43,23 @@ were left out; 2 wrong directories or command line, or a cluster that isn't empt
 def restore(
     source: Annotated[
         str,
-        typer.Argument(metavar="SOURCE", help="The backup: a directory, or s3://BUCKET/PREFIX."),
+        typer.Argument(metavar="SOURCE", help="Backup directory or s3://BUCKET/PREFIX."),
     ],
     config: SettingsFileOption = None,
     data_dir: Annotated[
         Path | None,
-        typer.Option("-d", "--data-dir", metavar="DIR", help="An empty one: storage.data_dir."),
+        typer.Option(
+            "-d",
+            "--data-dir",
+            metavar="DIR",
+            help="Empty directory to restore into (storage.data_dir).",
+        ),
     ] = None,
     backup: Annotated[
         str,
-        typer.Option("--backup", metavar="NAME", help="A cluster's backup.  [default: newest]"),
+        typer.Option(
+            "--backup", metavar="NAME", help="Name of a cluster backup.  [default: newest]"
+        ),
     ] = "",
 ) -> None:
     """Restore a backup."""
@@ -76,7 +83,7 @@ def restore(
             [str(device.path) for device in devices],
         )
     typer.echo(
-        f"{settings.storage.data_dir} shows record {manifest.position}, with "
+        f"restored {settings.storage.data_dir} to record {manifest.position}, with "
         f"{manifest.blob_count} blobs: start the server"
     )
     if manifest.missing_blobs:

@@ -19,15 +19,15 @@ if TYPE_CHECKING:
 
 app = typer.Typer(add_completion=False, rich_markup_mode=None)
 
-_HELP: Final = """Start a server, in the foreground.
+_HELP: Final = """Start a server in the foreground.
 
-The server is this process, which only watches, and its children: gateways that speak S3, a node
-that owns the data, and maintenance. They end together. SIGTERM or Ctrl-C finishes the requests in
-flight first; a second one doesn't wait.
+This process supervises the gateways that serve S3, the node process that owns the data, and the
+maintenance process. All of them stop together. SIGTERM or Ctrl-C lets the requests in flight
+finish, and a second signal stops the server immediately.
 
-Settings come from a file (-c FILE, else ./rucket.toml, else /etc/rucket/rucket.toml), then from
-environment variables, then from the options here; the last one wins. A key that nobody knows is
-an error. For example:
+Settings are read from a file (-c FILE, ./rucket.toml or /etc/rucket/rucket.toml), then from
+environment variables, and then from the options below. Later sources take precedence. An unknown
+key is an error. For example:
 
 \b
   [server]
@@ -39,8 +39,8 @@ an error. For example:
   access_key = "..."         RUCKET__AUTH__ACCESS_KEY=...
   secret_key = "..."         RUCKET__AUTH__SECRET_KEY=...
 
-Out of the box, the server listens on 127.0.0.1:9000 with documented credentials (rucket,
-rucket123). It refuses to listen anywhere else before you have set auth.secret_key.
+By default, the server listens on 127.0.0.1:9000 with the access key rucket and the secret key
+rucket123. To listen on any other host, you must set auth.secret_key.
 """
 
 _EPILOG: Final = """Examples:
@@ -62,17 +62,21 @@ def serve(
     config: SettingsFileOption = None,
     bind: Annotated[
         str | None,
-        typer.Option("-b", "--bind", metavar="HOST:PORT", help="Where to listen: server.bind."),
+        typer.Option(
+            "-b", "--bind", metavar="HOST:PORT", help="Address to listen on (server.bind)."
+        ),
     ] = None,
     data_dir: DataDirOption = None,
     node_id: Annotated[
         str | None,
-        typer.Option("--node-id", metavar="NAME", help="This node's name: cluster.node_id."),
+        typer.Option("--node-id", metavar="NAME", help="Name of this node (cluster.node_id)."),
     ] = None,
     peers: Annotated[
         str | None,
         typer.Option(
-            "--peers", metavar="NAME=HOST:PORT,...", help="All nodes of the cluster: cluster.peers."
+            "--peers",
+            metavar="NAME=HOST:PORT,...",
+            help="All nodes of the cluster (cluster.peers).",
         ),
     ] = None,
     discover: Annotated[
@@ -80,8 +84,8 @@ def serve(
         typer.Option(
             "--discover",
             metavar="WHERE",
-            help="Where nodes are announced, in place of --peers: dns:NAME, dns:NAME:PORT or "
-            "ec2:TAG=VALUE. cluster.discover.",
+            help="Discovery source to use instead of --peers: dns:NAME, dns:NAME:PORT or "
+            "ec2:TAG=VALUE (cluster.discover).",
         ),
     ] = None,
     expect_nodes: Annotated[
@@ -89,7 +93,7 @@ def serve(
         typer.Option(
             "--expect-nodes",
             metavar="COUNT",
-            help="How many nodes --discover has to find: cluster.expect_nodes.",
+            help="Number of nodes that --discover must find (cluster.expect_nodes).",
         ),
     ] = None,
     cluster_bind: Annotated[
@@ -97,7 +101,7 @@ def serve(
         typer.Option(
             "--cluster-bind",
             metavar="HOST:PORT",
-            help="Where to listen for other nodes: cluster.bind.",
+            help="Address to listen on for other nodes (cluster.bind).",
         ),
     ] = None,
     *,
@@ -105,8 +109,8 @@ def serve(
         bool,
         typer.Option(
             "--check",
-            help="Check whether a server could start with these settings, and change nothing. One "
-            "may be running.",
+            help="Check whether a server could start with these settings, and change "
+            "nothing. This also works while a server is running.",
         ),
     ] = False,
 ) -> None:
@@ -127,7 +131,7 @@ def serve(
         configure_logging("warning", pretty=True, process="check")
         is_running = check_start(settings)
         where = f"a server {'runs' if is_running else 'can start'} on {settings.storage.data_dir}"
-        typer.echo(f"the settings are right; {where}")
+        typer.echo(f"the settings are valid; {where}")
         return
     raise typer.Exit(run_server(settings, lambda: _greet(settings)))
 

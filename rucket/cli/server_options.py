@@ -8,12 +8,12 @@ from typing import Annotated, TypeAlias
 import typer
 
 SettingsFileOption: TypeAlias = Annotated[
-    Path | None, typer.Option("-c", "--config", metavar="FILE", help="The settings file.")
+    Path | None, typer.Option("-c", "--config", metavar="FILE", help="Configuration file.")
 ]
 DataDirOption: TypeAlias = Annotated[
     Path | None,
-    typer.Option("-d", "--data-dir", metavar="DIR", help="The data directory: storage.data_dir."),
+    typer.Option("-d", "--data-dir", metavar="DIR", help="Data directory (storage.data_dir)."),
 ]
 ConfirmedOption: TypeAlias = Annotated[
-    bool, typer.Option("--yes", help="Do it. Without this, only the plan is shown.")
+    bool, typer.Option("--yes", help="Apply the change. Without this option, only show the plan.")
 ]

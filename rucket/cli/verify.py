@@ -26,21 +26,21 @@ app = typer.Typer(add_completion=False, rich_markup_mode=None)
 
 _EXIT_PROBLEMS: Final = 1
 
-_HELP: Final = """Read a whole data directory, and report damage.
+_HELP: Final = """Read a whole data directory and report any corruption.
 
-Stop the server first (a running one verifies itself, see storage.scrub). Nothing is changed or
-repaired. It reads:
+Stop the server first. A running server verifies itself (see storage.scrub). This command changes
+and repairs nothing. It checks:
 
 \b
-  log     every segment and record, that none is missing, and that each is a command
-  index   every row, its check, what rows say about one another, counters, and SQLite's pages;
-          that it shows no more than the log holds
-  blobs   every block of every blob that an object needs; orphan blobs are counted
+  log     that every segment and record is present and decodes to a command
+  index   each row's checksum, the consistency of rows and counters, SQLite's pages,
+          and that the index is not ahead of the log
+  blobs   every block of every referenced blob (orphans are counted)
 
-With BACKUP, a directory or s3://BUCKET/PREFIX, it reads what `rucket backup` has made.
+With BACKUP, a directory or s3://BUCKET/PREFIX, it verifies the output of `rucket backup`.
 
-Settings are found as `rucket serve` finds them; -d alone is enough, unless the configuration has a
-sealing key of its own.
+Settings are loaded as for `rucket serve`. -d is sufficient unless the configuration sets its own
+sealing key.
 """
 
 _EPILOG: Final = """Examples:
@@ -50,8 +50,8 @@ _EPILOG: Final = """Examples:
   rucket verify /mnt/backup
   rucket verify -d /srv/rucket -f json | jq .problems
 
-Exit codes: 0 no damage; 1 damage was found; 2 nothing was checked: no data directory, a server is
-using it, or a wrong command line.
+Exit codes: 0 if there is no damage, 1 if damage was found, 2 if nothing was checked because the
+data directory is missing or in use or the command line is invalid.
 """
 
 
@@ -59,16 +59,16 @@ using it, or a wrong command line.
 def verify(
     backup: Annotated[
         str | None,
-        typer.Argument(metavar="[BACKUP]", help="A backup, in place of a data directory."),
+        typer.Argument(metavar="[BACKUP]", help="Backup to verify instead of a data directory."),
     ] = None,
     config: SettingsFileOption = None,
     data_dir: Annotated[
         Path | None,
-        typer.Option("-d", "--data-dir", metavar="DIR", help="What to verify: storage.data_dir."),
+        typer.Option(
+            "-d", "--data-dir", metavar="DIR", help="Data directory to verify (storage.data_dir)."
+        ),
     ] = None,
-    output: Annotated[
-        Format, typer.Option("-f", "--format", help="How to print the report.")
-    ] = Format.TEXT,
+    output: Annotated[Format, typer.Option("-f", "--format", help="Output format.")] = Format.TEXT,
 ) -> None:
     """Read a whole data directory and report any corruption."""
     is_local = backup is not None and not has_cluster_backups(backup)

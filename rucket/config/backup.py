@@ -29,9 +29,11 @@ def check_place(place: str) -> str:
     """
     if place.startswith(S3_SCHEME):
         if _S3_PLACE.fullmatch(place) is None or "//" in place.removeprefix(S3_SCHEME):
-            raise ValueError("write s3://BUCKET/PREFIX, the prefix of A-Z a-z 0-9 . _ - /")
+            raise ValueError(
+                "expected s3://BUCKET/PREFIX, where the prefix contains only A-Z a-z 0-9 . _ - /"
+            )
     elif place and not place.startswith("/"):
-        raise ValueError("an absolute path, or s3://BUCKET/PREFIX")
+        raise ValueError("expected an absolute path or s3://BUCKET/PREFIX")
     return place
 
 
@@ -73,7 +75,7 @@ class BackupSettings(Section):
     @model_validator(mode="after")
     def _check_store(self) -> Self:
         if _PRINTABLE.fullmatch(self.secret_key.get_secret_value()) is None:
-            raise ValueError("secret_key has blanks, or isn't ASCII")
+            raise ValueError("secret_key must consist of ASCII characters without whitespace")
         problem = self.problem_with(self.target)
         if problem:
             raise ValueError(problem)
@@ -89,7 +91,7 @@ class BackupSettings(Section):
             "secret_key": self.secret_key.get_secret_value(),
         }
         missing = [name for name, value in given.items() if not value]
-        return f"{missing[0]} is missing: {place} is in another store" if missing else ""
+        return f"{missing[0]} is missing, but is required to reach {place}" if missing else ""
 
     def tls(self) -> ssl.SSLContext | None:
         """Returns the TLS context for the remote store, or None for plain HTTP.

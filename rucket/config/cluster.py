@@ -45,14 +45,18 @@ _NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?")
 
 def _name(text: str) -> str:
     if text and _NAME.fullmatch(text) is None:
-        raise ValueError(f"{text!r} is not a node's name; use 1 to 40 of a-z, 0-9 and -")
+        raise ValueError(
+            f"{text!r} is not a valid node name. Use 1 to 40 characters from a-z, 0-9 and -"
+        )
     return text
 
 
 def _member(text: str) -> str:
     name, equals, address = text.partition("=")
     if not equals or not name:
-        raise ValueError(f"{text!r} is not NAME=HOST:PORT; write node-1=10.0.0.1:9002")
+        raise ValueError(
+            f"{text!r} is not NAME=HOST:PORT. Use a value such as node-1=10.0.0.1:9002"
+        )
     return f"{_name(name)}={parse_member_address(address)}"
 
 
@@ -142,7 +146,7 @@ class ClusterSettings(Section):
         known = STORAGE_CLASSES | ARCHIVE_CLASSES
         if unknown := sorted(levels.keys() - known):
             raise ValueError(
-                f"{unknown[0]!r} is not a storage class; there are {', '.join(sorted(known))}"
+                f"{unknown[0]!r} is not a storage class. Choose from {', '.join(sorted(known))}"
             )
         return levels
 
@@ -157,7 +161,7 @@ class ClusterSettings(Section):
     @classmethod
     def _check_dns_server(cls, text: str) -> str:
         if text and is_metadata_address(parse_bind_address(text).host):
-            raise ValueError(f"{text} is a cloud's metadata service, which is never asked")
+            raise ValueError(f"{text} is a cloud metadata service, which Rucket never contacts")
         return text
 
     @model_validator(mode="after")
@@ -165,9 +169,9 @@ class ClusterSettings(Section):
         if not self.discover:
             return self
         if self.peers:
-            raise ValueError("peers and discover are both set: leave out one of them")
+            raise ValueError("peers and discover are both set: remove either setting")
         if self.secret is None:
-            raise ValueError("secret is missing: nodes prove by it that they belong to the cluster")
+            raise ValueError("secret is missing: nodes need it to authenticate each other")
         if isinstance(parse_source(self.discover), Ec2Source) and not self.ec2.url:
             raise ValueError(
                 f"discover = {self.discover!r} needs [cluster.ec2] with a url and keys"
@@ -185,28 +189,28 @@ class ClusterSettings(Section):
                 or self.secret is not None
                 or self.peer_keys != NO_PEER_KEYS
             ):
-                raise ValueError("peers is missing: it names all nodes of the cluster")
+                raise ValueError("peers is missing: it must list all nodes of the cluster")
             return self
         names = [peer.partition("=")[0] for peer in self.peers]
         if len(set(names)) < len(names):
-            raise ValueError("two of peers have the same name")
+            raise ValueError("two entries in peers have the same name")
         for (first, address), (second, other) in combinations(self.members.items(), 2):
             if share_a_port(address, other):
                 raise ValueError(
-                    f"{first} at {address} and {second} at {other} would use the same port; each "
-                    "node uses its port and the one above it"
+                    f"{first} at {address} and {second} at {other} would use the same port, "
+                    "because each node also uses the next higher port"
                 )
         if not NODE_COUNT_MIN <= len(names) <= NODE_COUNT_MAX:
             raise ValueError(
-                f"peers names {len(names)} nodes; a cluster has {NODE_COUNT_MIN} to "
-                f"{NODE_COUNT_MAX}, or is none"
+                f"peers lists {len(names)} nodes, but a cluster needs {NODE_COUNT_MIN} to "
+                f"{NODE_COUNT_MAX}. Remove peers to run a standalone server"
             )
         if self.node_id not in names:
             raise ValueError(
-                f"node_id is {self.node_id!r}; it has to be one of peers: {', '.join(names)}"
+                f"node_id is {self.node_id!r}, but must be a name from peers: {', '.join(names)}"
             )
         if self.secret is None:
-            raise ValueError("secret is missing: nodes prove by it that they belong to the cluster")
+            raise ValueError("secret is missing: nodes need it to authenticate each other")
         return self
 
     @property

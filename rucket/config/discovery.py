@@ -43,17 +43,22 @@ def parse_source(text: str) -> DnsSource | Ec2Source:
     match = _DNS.fullmatch(text)
     if match is None:
         raise ValueError(
-            f"{text!r} is no source of nodes; write dns:_rucket._tcp.store.example.com, "
+            f"{text!r} is not a discovery source. Use dns:_rucket._tcp.store.example.com, "
             "dns:rucket.default.svc.cluster.local:9002 or ec2:TAG=VALUE"
         )
     name = match["name"].removesuffix(".")
     if len(name) > _NAME_LENGTH_MAX or not all(map(_LABEL.fullmatch, name.split("."))):
-        raise ValueError(f"{name!r} is not a name in DNS")
+        raise ValueError(f"{name!r} is not a valid DNS name")
     if name.startswith("_"):
         if match["port"] is not None:
-            raise ValueError(f"{text!r}: the records of {name} have the ports; leave out this one")
+            raise ValueError(
+                f"{text!r}: remove the port, because the SRV records of {name} provide the ports"
+            )
         return DnsSource(name, None)
     port = int(match["port"] or MEMBER_PORT)
     if not 1 <= port <= _PORT_MAX:
-        raise ValueError(f"{text!r}: a port is between 1 and {_PORT_MAX}: the next is used, too")
+        raise ValueError(
+            f"{text!r}: the port must be between 1 and {_PORT_MAX}, because the next higher port "
+            "is also used"
+        )
     return DnsSource(name, port)

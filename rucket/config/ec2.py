@@ -19,8 +19,8 @@ from rucket.wire.sigv4.signer import SigningCredentials, sign_headers
 
 _ACCESS_KEY: Final = re.compile(r"[A-Za-z0-9_.-]{3,128}")
 _URL_ADVICE: Final = (
-    "a URL such as https://ec2.eu-central-1.amazonaws.com, without user name and query; a cloud's "
-    "metadata service isn't asked"
+    "expected a URL such as https://ec2.eu-central-1.amazonaws.com, without a user name or "
+    "query. A cloud metadata service is not allowed"
 )
 _NO_BODY: Final = hashlib.sha256(b"").hexdigest()
 
@@ -65,9 +65,9 @@ class Ec2Settings(Section):
         if not self.url:
             return self
         if _ACCESS_KEY.fullmatch(self.access_key) is None:
-            raise ValueError("url needs an access_key, and the secret that belongs to it")
+            raise ValueError("url needs an access_key and its secret key")
         if bool(self.secret_key.get_secret_value()) == (self.secret_key_file is not None):
-            raise ValueError("url needs a secret_key or a secret_key_file, one of them")
+            raise ValueError("url needs a secret_key or a secret_key_file, but not both")
         return self
 
     def question(self, tag: str, value: str) -> Ec2Question:

@@ -68,7 +68,7 @@ class EncryptionSettings(Section):
             name, _, digits = key.get_secret_value().rpartition(":")
             if _KMS_KEY_NAME.fullmatch(name) is None or _MASTER_KEY.fullmatch(digits) is None:
                 raise ValueError(
-                    "a KMS key is a name of letters, digits and -_/ then a colon and 64 "
+                    "a KMS key is a name (letters, digits, -, _ and /), a colon and 64 "
                     "hexadecimal digits (openssl rand -hex 32)"
                 )
             names.append(name)
@@ -91,16 +91,16 @@ class EncryptionSettings(Section):
         if {key.get_secret_value().rpartition(":")[0] for key in self.kms_keys} & {
             *self.vault.keys
         }:
-            raise ValueError("a key of vault has the name of one in kms_keys")
+            raise ValueError("a key in vault has the same name as a key in kms_keys")
         if self.key_file is not None and (self.master_key is not None or self.previous_keys):
-            raise ValueError("key_file takes the place of master_key and previous_keys: set one")
+            raise ValueError("key_file cannot be combined with master_key or previous_keys")
         if self.master_key is None and self.key_file is None:
             if self.previous_keys:
-                raise ValueError("previous_keys need a master_key that takes their place")
+                raise ValueError("previous_keys requires a master_key")
             if self.enabled:
                 raise ValueError(
-                    "enabled needs a master_key (openssl rand -hex 32) or a key_file; "
-                    "keep a copy: without it nothing can be read"
+                    "enabled needs a master_key (openssl rand -hex 32) or a key_file. Keep a "
+                    "copy of the key, because objects cannot be read without it"
                 )
         return self
 
@@ -134,7 +134,7 @@ class EncryptionSettings(Section):
         """Returns the master keys, or None if there are none. The key file must already be
         loaded.
         """
-        assert self.key_file is None, "the supervisor reads it before it starts anybody"
+        assert self.key_file is None, "the supervisor loads the key file before it forks"
         if self.master_key is None:
             return None
         return KeyRing(
@@ -160,15 +160,16 @@ def _read_key_file(path: Path) -> list[str]:
         raise ConfigurationError(f"storage.encryption.key_file: {error}") from error
     if mode & _OTHERS:
         raise ConfigurationError(
-            f"storage.encryption.key_file: {path} has mode {stat.S_IMODE(mode):04o}: only its "
-            "owner may write it, and only its owner and group may read it (chmod 600; defaultMode: "
-            "0400 for a secret of Kubernetes)"
+            f"storage.encryption.key_file: {path} has mode {stat.S_IMODE(mode):04o}, but only "
+            "its owner may write it, and only its owner and group may read it. Run chmod 600, "
+            "or set defaultMode: 0400 for a Kubernetes secret"
         )
     lines = [line.partition("#")[0].strip() for line in text.splitlines()]
     keys = [line for line in lines if line]
     if not keys or not all(map(_MASTER_KEY.fullmatch, keys)):
         raise ConfigurationError(
-            f"storage.encryption.key_file: {path} holds one key a line, the active one first; "
-            "a key is 64 hexadecimal digits (openssl rand -hex 32), # begins a comment"
+            f"storage.encryption.key_file: {path} must contain one key per line, with the active "
+            "key first. A key is 64 hexadecimal digits (openssl rand -hex 32), and # starts a "
+            "comment"
         )
     return keys

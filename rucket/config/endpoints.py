@@ -25,7 +25,7 @@ def read_url(url: str, advice: str) -> SplitResult:
         parts = urlsplit(url)
         is_good = parts.scheme in {"http", "https"} and bool(parts.hostname) and parts.port != 0
     except ValueError as error:
-        raise ValueError("it isn't a URL") from error
+        raise ValueError("the value is not a valid URL") from error
     if not is_good or not url.isascii() or not url.isprintable() or " " in url:
         raise ValueError(advice)
     return parts
@@ -68,5 +68,5 @@ def read_secret_file(file: Path, setting: str, what: str) -> str:
     except ConfigurationError as error:
         raise ConfigurationError(f"{setting}: {error}") from error
     if not secret or not secret.isascii() or not secret.isprintable():
-        raise ConfigurationError(f"{setting}: {file} holds no {what}")
+        raise ConfigurationError(f"{setting}: {file} does not contain a valid {what}")
     return secret

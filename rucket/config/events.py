@@ -14,9 +14,11 @@ def _url(secret: SecretStr) -> SecretStr:
     url = secret.get_secret_value()
     if not url:
         return secret
-    parts = read_url(url, "a URL begins with http:// or https:// and a host")
+    parts = read_url(url, "the URL must begin with http:// or https:// and a host")
     if parts.username is not None:
-        raise ValueError("a URL with a user name or password isn't taken; set events.secret")
+        raise ValueError(
+            "the URL must not contain a user name or password: set events.secret instead"
+        )
     return secret
 
 

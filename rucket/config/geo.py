@@ -22,7 +22,9 @@ REGION_COUNT_MAX: Final = 16
 def _region(text: str) -> str:
     name, equals, address = text.partition("=")
     if not equals or REGION_NAME.fullmatch(name) is None:
-        raise ValueError(f"{text!r} is not REGION=HOST:PORT; write us-east-1=10.0.0.1:9004")
+        raise ValueError(
+            f"{text!r} is not REGION=HOST:PORT. Use a value such as us-east-1=10.0.0.1:9004"
+        )
     return f"{name}={parse_bind_address(address)}"
 
 
@@ -55,12 +57,12 @@ class GeoSettings(Section):
     def _check_regions(self) -> Self:
         if not self.regions:
             if self.bind or self.secret is not None or self.peer_keys != NO_PEER_KEYS:
-                raise ValueError("regions is missing: it names all regions of the deployment")
+                raise ValueError("regions is missing: it must list all regions of the deployment")
             return self
         if self.secret is None:
-            raise ValueError("secret is missing: regions know each other by it")
+            raise ValueError("secret is missing: regions need it to authenticate each other")
         if len(self.addresses) > REGION_COUNT_MAX:
-            raise ValueError(f"regions names more than {REGION_COUNT_MAX} regions")
+            raise ValueError(f"regions lists more than {REGION_COUNT_MAX} regions")
         if len({place.partition("=")[2] for place in self.regions}) < len(self.regions):
             raise ValueError("regions has the same address twice")
         return self
@@ -90,7 +92,10 @@ class GeoSettings(Section):
         own = self.addresses.get(own_region)
         if own is None:
             names = ", ".join(self.addresses)
-            return f"server.region is {own_region!r}; it has to be one of geo.regions: {names}"
+            return f"server.region is {own_region!r}, but must be a name from geo.regions: {names}"
         if len(own) > 1 and not self.bind:
-            return f"geo.bind is missing: region {own_region} has {len(own)} nodes; which is this?"
+            return (
+                f"geo.bind is missing: region {own_region} has {len(own)} nodes, so set it to "
+                "this node's address"
+            )
         return ""

@@ -17,7 +17,8 @@ if TYPE_CHECKING:
     import ssl
 
 _URL_ADVICE: Final = (
-    "a URL such as https://s3.eu-central-1.amazonaws.com, without user name, path and query"
+    "expected a URL such as https://s3.eu-central-1.amazonaws.com, without a user name, path or "
+    "query"
 )
 _NAME: Final = re.compile(r"[a-z0-9]([a-z0-9-]{0,30}[a-z0-9])?")
 _ACCESS_KEY: Final = re.compile(r"[\x21-\x7e]{3,128}")
@@ -26,7 +27,10 @@ _SECRET: Final = re.compile(r"[\x21-\x7e]{8,128}")
 
 def _name(name: str) -> str:
     if _NAME.fullmatch(name) is None or name == LOCAL:
-        raise ValueError(f"a name is 1 to 32 of a-z 0-9 -, no hyphen at an end, and not {LOCAL}")
+        raise ValueError(
+            "a target name must have 1 to 32 characters from a-z 0-9 -, must not start or end "
+            f"with a hyphen, and must not be {LOCAL}"
+        )
     return name
 
 
@@ -40,19 +44,19 @@ def check_url(url: str) -> str:
     if parts.path not in {"", "/"}:
         raise ValueError(_URL_ADVICE)
     if is_metadata_address(parts.hostname or ""):
-        raise ValueError("a cloud's metadata service is no S3 server")
+        raise ValueError("a cloud metadata service cannot be used as an S3 endpoint")
     return url
 
 
 def _access_key(text: str) -> str:
     if _ACCESS_KEY.fullmatch(text) is None:
-        raise ValueError("3 to 128 printable ASCII characters without blanks")
+        raise ValueError("expected 3 to 128 printable ASCII characters without whitespace")
     return text
 
 
 def _secret(secret: SecretStr) -> SecretStr:
     if _SECRET.fullmatch(secret.get_secret_value()) is None:
-        raise ValueError("8 to 128 printable ASCII characters without blanks")
+        raise ValueError("expected 8 to 128 printable ASCII characters without whitespace")
     return secret
 
 

@@ -35,7 +35,7 @@ class Section(BaseModel):
 def _check_length(secret: SecretStr) -> SecretStr:
     if len(secret) < _SECRET_LENGTH_MIN:
         raise ValueError(
-            f"the secret has {len(secret)} characters; it needs {_SECRET_LENGTH_MIN} "
+            f"the secret has {len(secret)} characters, but needs at least {_SECRET_LENGTH_MIN} "
             "(openssl rand -hex 32)"
         )
     return secret
@@ -48,13 +48,14 @@ SharedSecret = Annotated[SecretStr, AfterValidator(_check_length)]
 def _check_peer_keys(keys: tuple[SecretStr, ...]) -> tuple[SecretStr, ...]:
     if not 1 <= len(keys) <= _PEER_KEY_COUNT_MAX:
         raise ValueError(
-            f"the list has {len(keys)} keys; it needs 1 to {_PEER_KEY_COUNT_MAX}, or leave it out"
+            f"the list has {len(keys)} keys. List 1 to {_PEER_KEY_COUNT_MAX} keys, or remove the "
+            "setting"
         )
     for number, key in enumerate(keys, 1):
         if len(key) < _SECRET_LENGTH_MIN and key.get_secret_value() != NO_PEER_KEY:
             raise ValueError(
-                f"key {number} has {len(key)} characters; it needs {_SECRET_LENGTH_MIN} "
-                f'(openssl rand -hex 32), or is "{NO_PEER_KEY}"'
+                f"key {number} has {len(key)} characters, but must have at least "
+                f'{_SECRET_LENGTH_MIN} (openssl rand -hex 32) or be "{NO_PEER_KEY}"'
             )
     return keys
 

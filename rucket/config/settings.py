@@ -64,7 +64,7 @@ def canonical_id_of(user_name: str) -> str:
 
 def _region(text: str) -> str:
     if REGION_NAME.fullmatch(text) is None:
-        raise ValueError(f"{text!r} is not a region name; use a-z, 0-9 and -, such as us-east-1")
+        raise ValueError(f"{text!r} is not a region name. Use a-z, 0-9 and -, as in us-east-1")
     return text
 
 
@@ -82,7 +82,9 @@ def _network(text: str) -> str:
     try:
         return str(ipaddress.ip_network(text))
     except ValueError as error:
-        raise ValueError(f"{error}; write a network as 10.0.0.0/8, or one address") from error
+        raise ValueError(
+            f"{error}. Use a network such as 10.0.0.0/8 or a single address"
+        ) from error
 
 
 def _public_url(text: str) -> str:
@@ -91,35 +93,39 @@ def _public_url(text: str) -> str:
     is_server = parts.hostname and parts.port != 0 and "@" not in parts.netloc
     if text and (port is None or not is_server or any(parts[2:])):
         raise ValueError(
-            f"{text!r} is not the address of a server: write it as https://s3.example.com, without "
-            "a path"
+            f"{text!r} is not a server URL. Use a URL without a path, such as "
+            "https://s3.example.com"
         )
     return parts.geturl().removesuffix(f":{port}")  # match the Host header that clients send
 
 
 def _user_name(text: str) -> str:
     if _USER_NAME.fullmatch(text) is None:
-        raise ValueError(f"{text!r} is not a user name; use 1 to 64 of A-Z a-z 0-9 _ + = , . @ -")
+        raise ValueError(
+            f"{text!r} is not a user name. Use 1 to 64 characters from A-Z a-z 0-9 _ + = , . @ -"
+        )
     return text
 
 
 def _access_key_id(text: str) -> str:
     if _ACCESS_KEY_ID.fullmatch(text) is None:
         # Do not echo the value, because users sometimes swap the access key and the secret.
-        raise ValueError("this is not an access key; use 3 to 128 of A-Z a-z 0-9 _ . -")
+        raise ValueError(
+            "this is not an access key. Use 3 to 128 characters from A-Z a-z 0-9 _ . -"
+        )
     return text
 
 
 def _secret(secret: SecretStr) -> SecretStr:
     if not SECRET_LENGTH_MIN <= len(secret) <= SECRET_LENGTH_MAX:
         raise ValueError(
-            f"the secret has {len(secret)} characters; "
-            f"it needs {SECRET_LENGTH_MIN} to {SECRET_LENGTH_MAX}"
+            f"the secret has {len(secret)} characters, but needs {SECRET_LENGTH_MIN} to "
+            f"{SECRET_LENGTH_MAX}"
         )
     if _SECRET.fullmatch(secret.get_secret_value()) is None:
         raise ValueError(
-            "a secret is made of printable ASCII characters, with blanks between others alone: "
-            "clients would read other ones in different ways"
+            "a secret must consist of printable ASCII characters without a leading or trailing "
+            "space, because clients handle other characters inconsistently"
         )
     return secret
 
@@ -239,7 +245,7 @@ class ServerSettings(Section):
             for host in getattr(self, name):
                 if seen.setdefault(host, name) != name:
                     raise ValueError(
-                        f"{host} is in {seen[host]} and in {name}; a host can be one of them"
+                        f"{host} is in {seen[host]} and in {name}: remove it from either list"
                     )
         return self
 
@@ -442,10 +448,10 @@ class Settings(BaseSettings):
         address = self.server.bind_address
         if self.auth.has_default_credentials and not address.is_loopback:
             raise ValueError(
-                f"server.bind is {address}, reachable from other machines, but auth.secret_key is "
-                "the default one that everybody knows; set auth.access_key and auth.secret_key "
-                f"({ENVIRONMENT_PREFIX}AUTH__ACCESS_KEY, {ENVIRONMENT_PREFIX}AUTH__SECRET_KEY) "
-                "or bind to 127.0.0.1"
+                f"server.bind is {address}, which is reachable from other machines, but "
+                "auth.secret_key is the publicly known default. Set auth.access_key and "
+                f"auth.secret_key ({ENVIRONMENT_PREFIX}AUTH__ACCESS_KEY, "
+                f"{ENVIRONMENT_PREFIX}AUTH__SECRET_KEY) or bind to 127.0.0.1"
             )
         if self.metrics.enabled and self.metrics_address.overlaps(address):
             raise ValueError(f"server.bind and metrics.port both use port {address.port}")
@@ -456,7 +462,7 @@ class Settings(BaseSettings):
         if not self.cluster.is_on:
             return self
         if not self.storage.sync.is_always:
-            raise ValueError("storage.sync isn't available in a cluster: leave it out")
+            raise ValueError("storage.sync is not supported in a cluster: remove it")
         return self
 
     @model_validator(mode="after")

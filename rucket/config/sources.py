@@ -128,7 +128,8 @@ def _read_environment() -> list[_Source]:
             values = library()
         except SettingsError:
             raise ConfigurationError(
-                f"{name}: {'.'.join(path)}: this can't be read; lists are written as JSON"
+                f"{name}: {'.'.join(path)}: the value cannot be parsed. Lists must be written as "
+                "JSON"
             ) from None
         sources.append(_Source(name, _without_line_ends(values)))
     return sources
@@ -227,7 +228,7 @@ def _describe(details: ErrorDetails, sources: Sequence[_Source]) -> str:
     """
     path = [str(part) for part in details["loc"]]
     if details["type"] == "model_type":
-        message = "this is a table, not a value"
+        message = "expected a table, not a single value"
     else:
         message = details["msg"].removeprefix("Value error, ")
     if details["type"] in _NO_NUMBER and (advice := advice_for(path[-1])):

@@ -21,19 +21,19 @@ DEVICES_MAX: Final = 255
 
 def _absolute(path: Path) -> Path:
     if "\0" in str(path):
-        raise ValueError("a path has no null characters")
+        raise ValueError("a path must not contain null characters")
     absolute = os.path.abspath(path)  # noqa: PTH100 -- Path.resolve would follow links
     try:
         absolute.encode()
     except UnicodeEncodeError as error:  # SQLite accepts only UTF-8 paths
-        raise ValueError(f"{absolute!r} isn't written in UTF-8") from error
+        raise ValueError(f"{absolute!r} is not valid UTF-8") from error
     return Path(absolute)
 
 
 def _storage_class(text: str) -> str:
     if text not in STORAGE_CLASSES | ARCHIVE_CLASSES:
         known = ", ".join(sorted(STORAGE_CLASSES | ARCHIVE_CLASSES))
-        raise ValueError(f"{text!r} is not a storage class; there are {known}")
+        raise ValueError(f"{text!r} is not a storage class. Choose from {known}")
     return text
 
 
@@ -267,9 +267,9 @@ class StorageSettings(Section):
                 raise ValueError(f"two devices have the path {path}")
             inner = [other for other in paths if other != path and other.is_relative_to(path)]
             if inner:
-                raise ValueError(f"the device {inner[0]} lies in the device {path}")
+                raise ValueError(f"the device {inner[0]} is inside the device {path}")
         if paths and not any(device.weight > 0 and not device.draining for device in self.devices):
             raise ValueError(
-                "all devices have the weight 0 or are draining, so none takes anything"
+                "no device can accept blobs, because all devices have weight 0 or are draining"
             )
         return self

@@ -42,7 +42,9 @@ def read_text(path: Path, *, size_bytes_max: int = TEXT_SIZE_BYTES_MAX) -> str:
     except OSError as error:
         raise ConfigurationError(f"{path} can't be read: {error.strerror}") from error
     if len(content) > size_bytes_max:
-        raise ConfigurationError(f"{path} has more than {size_bytes_max:,} bytes: is it this file?")
+        raise ConfigurationError(
+            f"{path} is larger than {size_bytes_max:,} bytes: check that it is the right file"
+        )
     content = content.removeprefix(codecs.BOM_UTF8)
     encoding = json.detect_encoding(content)  # uses the other byte order marks and NUL patterns
     try:
@@ -50,8 +52,8 @@ def read_text(path: Path, *, size_bytes_max: int = TEXT_SIZE_BYTES_MAX) -> str:
     except UnicodeDecodeError as error:
         line = content[: error.start].decode(encoding, errors="ignore").count("\n") + 1
         raise ConfigurationError(
-            f"{path}, line {line}: this isn't {encoding.upper()}, but another encoding, such as "
-            "Windows-1252; save the file as UTF-8"
+            f"{path}, line {line}: the file is not valid {encoding.upper()} and may use an "
+            "encoding such as Windows-1252. Save the file as UTF-8"
         ) from None
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
@@ -75,4 +77,4 @@ def _hint(text: str, message: str) -> str:
     if not typeset:
         return ""
     name = unicodedata.name(typeset[0], "BYTE ORDER MARK").lower()
-    return f'; there is a {name} in this line: use plain quotes ("), blanks and hyphens'
+    return f'. This line contains a {name}: use plain quotes ("), spaces and hyphens'

@@ -28,11 +28,11 @@ def _url(url: str) -> str:
         return url
     parts = read_server_url(
         url,
-        "a URL such as http://collector.example.com:4318, without user name and query; credentials "
-        "belong in tracing.headers",
+        "expected a URL such as http://collector.example.com:4318, without a user name or "
+        "query. Put credentials in tracing.headers",
     )
     if is_metadata_address(parts.hostname or ""):
-        raise ValueError("a cloud's metadata service is no collector")
+        raise ValueError("a cloud metadata service cannot be used as a collector")
     return parts._replace(path=_PATH).geturl() if parts.path in {"", "/"} else url
 
 

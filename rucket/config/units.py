@@ -28,8 +28,8 @@ _SIZE: Final = re.compile(r"\s*(\d{1,15}(?:\.\d{1,9})?)\s*([a-z]+)(/s)?\s*", re.
 _SPAN: Final = re.compile(r"\s*(\d{1,15}(?:\.\d{1,9})?)\s*([a-z]+)\s*", re.IGNORECASE)
 _DURATION: Final = re.compile(f"(?:{_SPAN.pattern}){{1,6}}", re.IGNORECASE)
 
-_SIZE_ADVICE: Final = "write a number of bytes, or a size such as 64MiB"
-_DURATION_ADVICE: Final = "write a number of {}, or a duration such as 30s, 12h or 7d"
+_SIZE_ADVICE: Final = "expected a number of bytes, or a size such as 64MiB"
+_DURATION_ADVICE: Final = "expected a number of {}, or a duration such as 30s, 12h or 7d"
 _UNITS: Final = (
     (re.compile(r"_bytes(_per_s)?(_min|_max)?$"), "bytes", Decimal(1)),
     (re.compile(r"_ms$"), "milliseconds", _SECONDS["ms"]),

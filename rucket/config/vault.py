@@ -14,8 +14,8 @@ from rucket.config.section import Section
 from rucket.net.vault_transit import VaultTarget, VaultTransit
 
 _URL_ADVICE: Final = (
-    "a URL such as https://vault.example.com:8200, without user name and query; http only on this "
-    "machine, or keys would cross the network in the clear"
+    "expected a URL such as https://vault.example.com:8200, without a user name or query. http "
+    "is allowed only on this machine, because keys would cross the network unencrypted"
 )
 _KEY_NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,255}")
 _MOUNT: Final = re.compile(r"[A-Za-z0-9_-]+(/[A-Za-z0-9_-]+)*")
@@ -58,14 +58,14 @@ class VaultSettings(Section):
     @classmethod
     def _check_keys(cls, keys: tuple[str, ...]) -> tuple[str, ...]:
         if not all(map(_KEY_NAME.fullmatch, keys)):
-            raise ValueError("a key's name has letters, digits and _.-")
+            raise ValueError("a key name may contain only letters, digits and _.-")
         return keys
 
     @field_validator("mount")
     @classmethod
     def _check_mount(cls, mount: str) -> str:
         if _MOUNT.fullmatch(mount) is None:
-            raise ValueError("a path such as transit, without a / at its ends")
+            raise ValueError("expected a path such as transit, without a leading or trailing /")
         return mount
 
     @model_validator(mode="after")
@@ -73,9 +73,9 @@ class VaultSettings(Section):
         if not self.url:
             return self
         if not self.keys:
-            raise ValueError("url needs keys: the names of the keys that clients may use")
+            raise ValueError("url needs keys: list the names of the keys that clients may use")
         if bool(self.token.get_secret_value()) == (self.token_file is not None):
-            raise ValueError("url needs a token or a token_file, one of them")
+            raise ValueError("url needs a token or a token_file, but not both")
         return self
 
     def key_service(self) -> VaultTransit | None:

@@ -90,7 +90,7 @@ def run_child(order: ChildOrder, to_supervisor: int) -> ExitCode:
             _tell(to_supervisor, REFUSED + b" ".join(str(error).encode().split()))
         return code
     except Exception:  # noqa: BLE001 -- the outermost place of the process
-        _log.critical("the process ends by a defect", exc_info=True)
+        _log.critical("the process is exiting because of an unexpected error", exc_info=True)
         return ExitCode.OPERATING_ERROR
     _log.debug("ended", pid=os.getpid(), role=order.role)
     return ExitCode.DRAINED
@@ -105,7 +105,7 @@ async def _with_stop_signal(order: ChildOrder, main: ChildMain, to_supervisor: i
 
 
 def _ignore() -> None:
-    _log.debug("ignored a signal: this process ends last")
+    _log.debug("ignored SIGTERM: the supervisor stops this process last")
 
 
 def _leave_standard_streams() -> None:

@@ -55,8 +55,8 @@ async def await_refill(settings: Settings, damage: DamagedMetadataError, stop: S
     kept = set_aside_before(directory, disk)
     if len(kept) >= SET_ASIDE_MAX:
         _logger.error(
-            "the metadata of this node has been damaged %d times: replace its disk, or remove %s "
-            "if the cause is known and its files aren't needed",
+            "the metadata of this node has been damaged %d times: replace its disk, or remove "
+            "%s if you know the cause and do not need the files",
             len(kept) + 1,
             ", ".join(kept),
         )
@@ -64,7 +64,7 @@ async def await_refill(settings: Settings, damage: DamagedMetadataError, stop: S
     is_tried = ["index"] in kept.values()
     if not is_tried and await asyncio.to_thread(can_build_index, directory, disk):
         _logger.error(
-            "%s. No repair is needed: the index is set aside, and built again from this node's log",
+            "%s. No repair is needed: the index will be set aside and rebuilt from this node's log",
             damage,
         )
         note_damage(directory, disk, has_log=False)
@@ -126,18 +126,18 @@ async def _await_majority(
         voters, whole = whole_voters(greetings, last)
         if len(whole) * 2 > len(voters):
             _logger.error(
-                "%s. No repair is needed: log and index are set aside, and filled again by the "
-                "other nodes. Blobs stay",
+                "%s. No repair is needed: the log and index will be set aside and restored from "
+                "the other nodes. Blobs are kept",
                 damage,
             )
             return
         there = ", ".join(sorted(map(node_of, whole))) or "none"
         if said != (said := there):
             _logger.error(
-                "%s. Nothing was changed. This node waits for the others to fill it, which takes "
-                "a majority of the voters with whole data; running now: %s. Start the others. "
-                "Only if too many are damaged or lost for good, repair the node with the most "
-                "data: rucket verify says what each has",
+                "%s. Nothing was changed. This node is waiting to restore its metadata from the "
+                "cluster, which requires a majority of voters with intact data (running now: "
+                "%s). Start the remaining nodes. If too many are damaged or permanently lost, "
+                "run rucket verify on each node and repair the node with the most data",
                 damage,
                 there,
             )

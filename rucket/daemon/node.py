@@ -114,7 +114,7 @@ async def _raise_version(node: NodeParts, running: asyncio.Future[None]) -> None
     try:
         await raising
     except OperatingError as error:
-        _logger.warning("the cluster version can't be raised before the next start: %s", error)
+        _logger.warning("cannot raise the cluster version until the next start: %s", error)
 
 
 async def _hand_over(log: ReplicatedLog) -> None:
@@ -133,20 +133,20 @@ def _warn_of_losses(settings: Settings) -> None:
     strategy = sync.strategy(sync.metadata)
     if not strategy.is_always:
         _logger.warning(
-            "storage.sync.metadata is %s: a power cut may lose %s, though they were answered",
+            "storage.sync.metadata is %s: a power failure may lose acknowledged writes (%s)",
             strategy.mode,
             strategy.loss_window(),
         )
     strategy = sync.strategy(sync.data)
     if not strategy.is_always:
         _logger.warning(
-            "storage.sync.data is %s: a power cut may damage objects that were answered, of each "
-            "gateway process and device %s; such objects are answered with errors, not with "
-            "other bytes",
+            "storage.sync.data is %s: a power failure may damage acknowledged objects (per "
+            "gateway process and device: %s). Reading a damaged object returns an error, never "
+            "wrong data",
             strategy.mode,
             strategy.loss_window()
             if strategy.mode is not SyncMode.NEVER
-            else "all since its last sync",
+            else "all writes since the last sync",
         )
 
 

@@ -104,11 +104,11 @@ def check_member_addresses(settings: Settings) -> None:
         for name, other in taken.items():
             if address.overlaps(other):
                 raise ConfigurationError(
-                    f"{setting} and {name} both need port {address.port}: nodes reach each other "
-                    f"at {cluster.bind_address} and at the port above it"
+                    f"{setting} and {name} both need port {address.port}: nodes communicate on "
+                    f"{cluster.bind_address} and on the next higher port"
                 )
     for address in addresses:
-        _probe(setting, address, "cluster.bind says where to listen if others use another address")
+        _probe(setting, address, "set cluster.bind if peers reach this node at a different address")
 
 
 def check_open_files(settings: Settings) -> None:
@@ -120,12 +120,13 @@ def check_open_files(settings: Settings) -> None:
     limit = raise_open_files_limit()
     if limit < OPEN_FILES_MIN:
         raise OperatingError(
-            f"this user may open {limit} files; a server needs {OPEN_FILES_MIN} (ulimit -Hn)"
+            f"the open file limit is {limit}, but a server needs at least {OPEN_FILES_MIN}: "
+            "raise the hard limit (ulimit -Hn)"
         )
     wanted = settings.server.max_connections + OPEN_FILES_BESIDES_CONNECTIONS
     if limit < max(OPEN_FILES_ADVISED, wanted):
         _log.warning(
-            "few open files are allowed: raise the hard limit (ulimit -Hn) or lower "
+            "the open file limit is low: raise the hard limit (ulimit -Hn) or lower "
             "server.max_connections",
             limit=limit,
             advised=max(OPEN_FILES_ADVISED, wanted),
@@ -144,7 +145,7 @@ def check_tls(settings: Settings) -> None:
         load_certificate(certificate, key)
         if reason := why_refused(certificate, SystemClock().wall_ms()):
             _log.warning(
-                "clients refuse the certificate: renew it, no restart is needed",
+                "clients will reject the certificate: renew it (no restart is needed)",
                 tls_cert=str(certificate),
                 reason=reason,
             )
@@ -165,7 +166,7 @@ def _probe(setting: str, address: BindAddress, hint: str = "") -> None:
                     time.sleep(_POLL_INTERVAL_S)
                     continue
                 raise OperatingError(
-                    f"can't listen on {address} ({setting}): {error.strerror}; "
-                    f"{hint or f'give {setting} an address that is free'}"
+                    f"can't listen on {address} ({setting}): {error.strerror}. To fix this, "
+                    f"{hint or f'set {setting} to a free address'}"
                 ) from error
             return

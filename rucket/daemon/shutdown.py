@@ -67,7 +67,9 @@ class Shutdown:
         now = self._clock.monotonic_s()
         if now >= self._give_up_at:
             names = [slot.name for slot in self._living()]
-            _log.critical("processes can't be killed; they wait for a device", places=names)
+            _log.critical(
+                "some processes cannot be killed because they are blocked on a device", places=names
+            )
             return True
         while self._stage < 0 or not self._living(STOP_ORDER[self._stage][0]):
             self._enter_next_stage(now)

@@ -154,7 +154,7 @@ class Supervisor:
         try:
             process = slot.start(self._clock.monotonic_s())
         except OSError as error:
-            _log.error("can't start a process", place=slot.name, reason=str(error))
+            _log.error("cannot start a process", place=slot.name, reason=str(error))
             self._ended(slot, ExitCode.OPERATING_ERROR)
             return
         self._selector.register(process.output_descriptor, selectors.EVENT_READ, slot)
@@ -209,14 +209,16 @@ class Supervisor:
         if self._shutdown is not None:
             if not ended_well(code):
                 self._ended_badly = True
-                _log.warning("a process ended badly", place=slot.name, how=describe_exit(code))
+                _log.warning(
+                    "a process did not shut down cleanly", place=slot.name, how=describe_exit(code)
+                )
             return
         _log.error("a process ended", place=slot.name, pid=pid, how=describe_exit(code))
         if code in FINAL_EXIT_CODES:
-            self._fail(slot, code, slot.refusal or "the log says why")
+            self._fail(slot, code, slot.refusal or "see the log for details")
         elif not slot.was_ever_ready and slot.early_ends >= START_ATTEMPTS_MAX:
-            how = f"it ended {slot.early_ends} times, at last by {describe_exit(code)}"
-            self._fail(slot, code, f"{how}; the log says why")
+            how = f"it exited {slot.early_ends} times, most recently with {describe_exit(code)}"
+            self._fail(slot, code, f"{how}. See the log for details")
 
     def _fail(self, slot: ProcessSlot, code: int, reason: str) -> None:
         configuration = code == ExitCode.CONFIGURATION_ERROR

@@ -45,8 +45,8 @@ def load_certificate(certificate: Path, key: Path) -> ssl.SSLContext:
         context.load_cert_chain(certificate, key, password="")
     except (OSError, ValueError) as error:
         raise ConfigurationError(
-            f"server.tls_cert {certificate} and server.tls_key {key} can't be used: {error}; "
-            "both are PEM files, and the key is not encrypted"
+            f"server.tls_cert {certificate} and server.tls_key {key} can't be used: {error}. "
+            "Both must be PEM files, and the key must not be encrypted"
         ) from error
     return context
 
@@ -76,11 +76,14 @@ class RenewedCertificate:
             self.context = load_certificate(*self._files)
         except ConfigurationError as error:
             if state != self._refused_state:
-                _log.warning("the certificate from before stays in use", reason=str(error))
+                _log.warning(
+                    "the previous certificate stays in use",
+                    reason=str(error),
+                )
             self._refused_state = state
             return False
         self._state = state
-        _log.info("the certificate was read again", tls_cert=str(self._files[0]))
+        _log.info("reloaded the certificate", tls_cert=str(self._files[0]))
         return True
 
     def _look(self) -> tuple[tuple[int, int, int], ...]:
@@ -113,7 +116,9 @@ async def wait_for_certificate(
             except ConfigurationError as error:
                 if str(error) != logged_reason:
                     logged_reason = str(error)
-                    _log.warning("the gateway waits for a usable certificate", reason=logged_reason)
+                    _log.warning(
+                        "the gateway is waiting for a usable certificate", reason=logged_reason
+                    )
             with suppress(TimeoutError):
                 await tasks.within(LOOK_INTERVAL_S, stop.wait())
     return None

@@ -134,15 +134,15 @@ def check_ownership(data_dir: Path) -> None:
         mode = os.R_OK | os.W_OK | (os.X_OK if path.is_dir() else 0)
         if path.exists() and not os.access(path, mode, effective_ids=True):
             raise DataDirectoryError(
-                f"this user may not write {path}: give the whole data directory to the server's "
-                "user (chown -R)"
+                f"this user cannot write {path}: make the server's user the owner of the whole "
+                "data directory (chown -R)"
             )
 
 
 def _unusable(path: Path, reason: object) -> DataDirectoryError:
     return DataDirectoryError(
-        f"the data directory {path} can't be used: {reason}; "
-        "give storage.data_dir (-d) a directory that this user may write"
+        f"the data directory {path} can't be used: {reason}. Set storage.data_dir (-d) to a "
+        "directory that this user can write"
     )
 
 
@@ -154,17 +154,17 @@ def _lock(descriptor: int, path: Path) -> None:
             holder = os.pread(descriptor, 32, 0).decode(errors="replace").strip()
             if _is_alive(holder):
                 raise DataDirectoryError(
-                    f"the data directory {path} is in use by another server (pid {holder}); "
-                    "stop that one, or give this one another storage.data_dir (-d)"
+                    f"the data directory {path} is in use by another server (pid {holder}): stop "
+                    "that server, or choose another storage.data_dir (-d)"
                 ) from None
             if attempt == 0:
-                _log.info("waiting for the processes of a killed server to end", pid=holder)
+                _log.info("waiting for the processes of a killed server to exit", pid=holder)
             time.sleep(_POLL_INTERVAL_S)
         else:
             return
     raise DataDirectoryError(
-        f"the data directory {path} is still held by processes of a server that was killed; "
-        "they wait for a device: see the kernel's log"
+        f"the data directory {path} is still held by processes of a killed server that are "
+        "blocked on a device: check the kernel log"
     )
 
 

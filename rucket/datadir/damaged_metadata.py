@@ -87,7 +87,7 @@ def set_aside_before(directory: DataDirectory, disk: Disk) -> dict[str, list[str
 def _interpret(content: Any) -> tuple[str, bool]:
     place = content["place"]
     if not isinstance(place, str) or not place.startswith(_PREFIX) or "/" in place:
-        raise ValueError("it names no directory")
+        raise ValueError("the name of the target directory is invalid")
     return place, bool(content["has_log"])
 
 
@@ -143,5 +143,5 @@ def set_damage_aside(directory: DataDirectory, disk: Disk) -> bool:
     disk.sync_directory(directory.root)
     disk.remove(directory.damage_note)
     disk.sync_directory(posixpath.dirname(directory.damage_note))
-    _logger.warning("what was damaged is in %s", kept)
+    _logger.warning("the damaged metadata was moved to %s", kept)
     return True

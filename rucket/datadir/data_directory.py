@@ -194,9 +194,9 @@ class DataDirectory:
             return identity
         if not identity.made_for:
             _logger.warning(
-                "the data directory %s goes from format %d to %d: earlier versions of Rucket "
-                "refuse it from now on. The way back to one is a backup that it made before: "
-                "rucket restore",
+                "upgrading the data directory %s from format %d to %d. Earlier versions of "
+                "Rucket will refuse to open it. To roll back, run rucket restore with a backup "
+                "created by the earlier version",
                 self.root,
                 identity.format_version,
                 format_version,
@@ -234,11 +234,11 @@ class DataDirectory:
             if format_version not in _KNOWN_FORMAT_VERSIONS:
                 raise unknown_format(self._identity, format_version, _KNOWN_FORMAT_VERSIONS)
             if fields.pop("check") != _check(fields):
-                raise CorruptionError(self._identity, "its check doesn't fit")
+                raise CorruptionError(self._identity, "checksum mismatch")
             node_id, created_ms = str(fields["node_id"]), int(fields["created_ms"])
             return NodeIdentity(format_version, node_id, created_ms, int(fields.get("made_for", 0)))
         except (ValueError, KeyError, TypeError, AttributeError) as error:
-            raise CorruptionError(self._identity, "it isn't what was written") from error
+            raise CorruptionError(self._identity, "the content is not valid") from error
 
     def check_sealing_key(self, shared: bytes | None) -> None:
         """Runs the checks of `make_sealing_key` without writing anything.
@@ -272,10 +272,10 @@ class DataDirectory:
     def _refuse_other_key(self, key: bytes, shared: bytes | None) -> None:
         if shared is not None and key != shared:
             raise ConfigurationError(
-                f"the sealing key of this node, {self._sealing_key}, isn't that of its cluster. "
-                "Either cluster.secret has changed here: compare it with the other nodes'. Or "
-                "this was a single server: if it has no data yet, give it a new data_dir; if it "
-                "has, set auth.sealing_key on all nodes to its key: xxd -p -c 32 "
+                f"the sealing key of this node, {self._sealing_key}, does not match the "
+                "cluster's key. Check that cluster.secret is the same as on the other nodes. If "
+                "this node was a standalone server without data, give it a new data_dir. If it "
+                "has data, set auth.sealing_key on all nodes to the output of: xxd -p -c 32 "
                 f"{self._sealing_key}"
             )
 
@@ -288,14 +288,16 @@ class DataDirectory:
         """
         key = read_small_file(self._disk, self._sealing_key)
         if len(key) != SEALING_KEY_SIZE_BYTES:
-            raise CorruptionError(self._sealing_key, f"it has {len(key)} bytes")
+            raise CorruptionError(
+                self._sealing_key, f"the file has the wrong size ({len(key)} bytes)"
+            )
         return key
 
     def _refuse_half_repaired(self, names: Sequence[str]) -> None:
         if posixpath.basename(self.repaired_log) in names and "wal" not in names:
             raise DataDirectoryError(
-                f"a repair of the log of {self.root} was interrupted before the new one was in "
-                f"its place: rucket repair log -d {self.root} --yes finishes it"
+                f"a repair of the log in {self.root} was interrupted before the new log was in "
+                f"place: run rucket repair log -d {self.root} --yes to finish it"
             )
 
     def _refuse_foreign_data(self, names: Sequence[str]) -> None:

@@ -154,9 +154,9 @@ def refuse_missing_mount(
     missing = missing_mount(disk, path, resolve)
     if missing is not None:
         raise DataDirectoryError(
-            f"{path} ({setting}) would fill the disk below {missing.path}, which isn't mounted, "
-            f"though {missing.file} declares it: mount it ({missing.remedy}), or take it out of "
-            "that file"
+            f"{missing.path} is declared in {missing.file} but is not mounted, so writing to "
+            f"{path} ({setting}) would fill the underlying disk: mount it ({missing.remedy}) or "
+            "remove it from that file"
         )
 
 

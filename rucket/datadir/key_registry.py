@@ -69,7 +69,7 @@ def decode_register(text: bytes, name: str) -> tuple[RegisteredKey, ...]:
     """
     keys = _FORMAT.decode(text, name)
     if any(len(bytes.fromhex(key.id)) * 2 != _ID_LENGTH for key in keys):
-        raise CorruptionError(name, "an id isn't one")
+        raise CorruptionError(name, "a key ID has the wrong length")
     return keys
 
 
@@ -103,11 +103,11 @@ class KeyRegister:
         missing = [key.id for key in self.read() if key.id not in configured]
         if missing:
             raise ConfigurationError(
-                f"storage.encryption: objects are encrypted under master key {', '.join(missing)}; "
-                f"configured {'are ' + ', '.join(configured) if configured else 'is none'}. Add "
-                "the key that was used as a line of storage.encryption.key_file, or set "
-                "storage.encryption.master_key or storage.encryption.previous_keys to it "
-                f"({self._path} lists the keys in use)"
+                "storage.encryption: objects are encrypted under master key "
+                f"{', '.join(missing)}, which is not configured (configured keys: "
+                f"{', '.join(configured) or 'none'}). Add the key to "
+                "storage.encryption.key_file, or set it as storage.encryption.master_key or "
+                f"storage.encryption.previous_keys ({self._path} lists the keys in use)"
             )
 
     def add(self, key_id: bytes, now_ms: int) -> None:

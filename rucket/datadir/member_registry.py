@@ -27,7 +27,7 @@ MEMBER_REGISTER_FORMAT_VERSION: Final = 1
 
 def _interpret(fields: Any) -> dict[str, BindAddress]:
     if not isinstance(fields, dict):
-        raise TypeError("members have names")
+        raise TypeError("members must be a JSON object")
     return {name: parse_bind_address(address) for name, address in fields.items()}
 
 

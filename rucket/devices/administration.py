@@ -97,7 +97,7 @@ def _lost_object(row: DecodedRow, names: Mapping[int, str]) -> LostObject:
     if isinstance(upload_id, bytes):
         return LostObject(upload_id=upload_id.hex(), part_number=int(row.key["part_number"]))
     if not isinstance(row.value, ObjectMetadata):
-        raise CorruptionError("the index", f"{row.key} has no metadata of an object")
+        raise CorruptionError("the index", f"row {row.key} does not contain object metadata")
     bucket_id = int(row.key["bucket_id"])
     version_id = version_id_of(row.value)
     return LostObject(

@@ -97,8 +97,8 @@ def prepare_node_devices(storage: StorageSettings) -> None:
     for device in storage.devices:
         if str(device.path) not in paths:
             _logger.warning(
-                "storage.devices names %s, whose device is forgotten, and no other disk is "
-                "mounted there: nothing is written to it. Take it out of storage.devices",
+                "storage.devices lists %s, but that device is forgotten and no other disk is "
+                "mounted there, so it is not used. Remove it from storage.devices",
                 device.path,
             )
     node = NodeOfDevices(
@@ -139,8 +139,8 @@ def _paths_to_use(disk: OsDisk, directory: DataDirectory, storage: StorageSettin
     paths = [path for path in configured if not is_gone(path)]
     if configured and not paths:
         raise DataDirectoryError(
-            f"storage.devices names only {', '.join(configured)}, which was lost and forgotten: "
-            "mount another disk there, or name another directory"
+            f"storage.devices lists only {', '.join(configured)}, which was lost and forgotten: "
+            "mount another disk there, or configure another directory"
         )
     return paths
 
@@ -228,15 +228,15 @@ async def watch_devices(
             if hangs and number not in hanging:
                 hanging.add(number)
                 _logger.error(
-                    "device %d (%s) hangs: no answer for %.0f s. Until it answers, its blobs "
-                    "can't be read, and new ones go to other devices",
+                    "device %d (%s) hangs: no response for %.0f s. Until it responds, its blobs "
+                    "cannot be read and new blobs go to other devices",
                     number,
                     path,
                     DEVICE_PATIENCE_S,
                 )
             elif not hangs and number in hanging:
                 hanging.discard(number)
-                _logger.warning("device %d (%s) answers again", number, path)
+                _logger.warning("device %d (%s) is responding again", number, path)
         await tasks.sleep(_WATCH_INTERVAL_S)
 
 
@@ -294,11 +294,11 @@ class DrainOfDevice:
             note_drained(OsDisk(), self._directory.devices, number)
             self._is_noted = True
             _logger.info(
-                "device %d (%s) %s: take it out of storage.devices, restart the server, and "
+                "device %d (%s) %s: remove it from storage.devices, restart the server, and "
                 "remove the disk",
                 number,
                 self._device.path,
-                "has no blob that other devices lack" if is_failed else "is empty",
+                "has been fully copied to other devices" if is_failed else "is empty",
             )
         return size_bytes
 

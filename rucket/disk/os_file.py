@@ -53,7 +53,9 @@ class device_errors:  # noqa: N801 - used like the context managers of contextli
         if not isinstance(error, OSError) or isinstance(error, FileNotFoundError | FileExistsError):
             return
         if error.errno in _NO_ROOM:
-            raise StorageFullError(f"no room left for {self._path}: free or add space") from error
+            raise StorageFullError(
+                f"no space left on the device for {self._path}: free or add space"
+            ) from error
         raise DeviceError(f"{self._path}: {error.strerror or error}") from error
 
 

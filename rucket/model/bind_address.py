@@ -64,7 +64,7 @@ def parse_host(text: str) -> str:
         return str(ipaddress.ip_address(text))
     except ValueError:
         raise ValueError(
-            f"{text!r} is not an IP address; write one, such as 127.0.0.1, 0.0.0.0 or ::1"
+            f"{text!r} is not an IP address. Use an address such as 127.0.0.1, 0.0.0.0 or ::1"
         ) from None
 
 
@@ -76,13 +76,15 @@ def parse_bind_address(text: str) -> BindAddress:
     """
     match = _HOST_AND_PORT.fullmatch(text)
     if match is None:
-        raise ValueError(f"{text!r} is not HOST:PORT; write 127.0.0.1:9000 or [::1]:9000")
+        raise ValueError(
+            f"{text!r} is not HOST:PORT. Use a value such as 127.0.0.1:9000 or [::1]:9000"
+        )
     port = int(match["port"])
     if not 1 <= port <= PORT_MAX:
         raise ValueError(f"port {port} is not between 1 and {PORT_MAX}")
     bracketed = match["bracketed"]
     if bracketed is not None and ":" not in bracketed:
-        raise ValueError(f"{text!r}: only an IPv6 address stands in brackets")
+        raise ValueError(f"{text!r}: brackets are allowed only around an IPv6 address")
     return BindAddress(parse_host(match["plain"] if bracketed is None else bracketed), port)
 
 
@@ -94,7 +96,9 @@ def parse_member_address(text: str) -> BindAddress:
     """
     address = parse_bind_address(text)
     if address.port == PORT_MAX:
-        raise ValueError(f"{text!r}: the port above it is needed, too; use a lower one")
+        raise ValueError(
+            f"{text!r}: a node also uses the next higher port, so choose a port below 65535"
+        )
     return address
 
 

@@ -82,17 +82,17 @@ def decode_batch(body: bytes | bytearray) -> list[tuple[BlobId, memoryview]]:
     view = memoryview(body)
     content, check = view[: -CRC.size], view[-CRC.size :]
     if len(check) != CRC.size or CRC.unpack(check)[0] != crc32c(content):
-        raise MalformedMessageError("the batch isn't what was sent: its CRC32C differs")
+        raise MalformedMessageError("CRC32C mismatch in a batch of blobs")
     copies = []
     at = 0
     while at < len(content):
         start = at + BATCH_COST_BYTES
         if start > len(content):
-            raise MalformedMessageError("the batch ends within the head of a blob")
+            raise MalformedMessageError("the batch is truncated inside a blob header")
         blob_id = BlobId(bytes(content[at : at + ID_SIZE_BYTES]))
         at = start + _SIZE.unpack_from(content, at + ID_SIZE_BYTES)[0]
         if at > len(content):
-            raise MalformedMessageError("the batch ends within a blob")
+            raise MalformedMessageError("the batch is truncated inside a blob")
         copies.append((blob_id, content[start:at]))
     return copies
 
@@ -105,7 +105,8 @@ def decode_ids(body: bytes | bytearray) -> list[BlobId]:
     """
     if not body or len(body) % ID_SIZE_BYTES or len(body) > IDS_PER_REQUEST_MAX * ID_SIZE_BYTES:
         raise MalformedMessageError(
-            f"{len(body)} bytes aren't 1 to {IDS_PER_REQUEST_MAX} ids of {ID_SIZE_BYTES} bytes"
+            f"expected 1 to {IDS_PER_REQUEST_MAX} blob IDs of {ID_SIZE_BYTES} bytes each, got "
+            f"{len(body)} bytes"
         )
     return [
         BlobId(bytes(body[at : at + ID_SIZE_BYTES])) for at in range(0, len(body), ID_SIZE_BYTES)
@@ -124,5 +125,7 @@ def decode_sizes(body: bytes, count: int) -> list[int | None]:
         MalformedMessageError: the response does not contain exactly `count` sizes.
     """
     if len(body) != count * NUMBER.size:
-        raise MalformedMessageError(f"{len(body)} bytes aren't the sizes of {count} blobs")
+        raise MalformedMessageError(
+            f"expected the sizes of {count} blobs, got a response of {len(body)} bytes"
+        )
     return [None if size == LACKING else size for (size,) in NUMBER.iter_unpack(body)]

@@ -93,7 +93,7 @@ def decode_encryption_record(encoded: bytes) -> EncryptionRecord:
     except UNDECODABLE as error:
         raise CorruptionError("an encryption record", str(error)) from error
     if record.chunk_size_bytes & (record.chunk_size_bytes - 1):
-        detail = f"{record.chunk_size_bytes} bytes are no size of a chunk"
+        detail = f"invalid chunk size of {record.chunk_size_bytes} bytes"
         raise CorruptionError("an encryption record", detail)
     return record
 

@@ -408,8 +408,8 @@ class UnknownFormatError(OperatingError):
 
     def __init__(self, what: str, found: int, known: int, number: str = "format_version") -> None:
         super().__init__(
-            f"{what}: a newer Rucket wrote it ({number} {found}; this one knows up to {known}): "
-            "use the newer one"
+            f"{what}: a newer Rucket wrote it ({number} {found}, but this release supports "
+            f"up to {known}): use the newer release"
         )
         self.found = found
         self.known = known
@@ -425,8 +425,8 @@ class OutdatedFormatError(UnknownFormatError):
     def __init__(self, what: str, found: int, oldest: int) -> None:
         OperatingError.__init__(
             self,
-            f"{what}: an older Rucket wrote it (format_version {found}; this one reads them from "
-            f"{oldest} on): use one of its time",
+            f"{what}: an older Rucket wrote it (format_version {found}, but this release "
+            f"requires at least {oldest}): use the release that wrote it",
         )
         self.found = found
         self.known = oldest
@@ -442,8 +442,8 @@ class LogPositionLostError(OperatingError):
 
     def __init__(self, after: int, first_sequence_number: int) -> None:
         super().__init__(
-            f"the record after {after} can't be read any more; the first that can is "
-            f"{first_sequence_number}"
+            f"the log record after {after} is no longer available: the oldest available record "
+            f"is {first_sequence_number}"
         )
         self.after = after
         self.first_sequence_number = first_sequence_number
@@ -466,8 +466,8 @@ class EncryptionKeyError(OperatingError):
 
     def __init__(self, key_id: str) -> None:
         super().__init__(
-            f"master key {key_id} is needed to read what is stored, and isn't configured: "
-            "add it to storage.encryption.key_file or storage.encryption.previous_keys"
+            f"stored data is encrypted with master key {key_id}, which is not configured: add it "
+            "to storage.encryption.key_file or storage.encryption.previous_keys"
         )
         self.key_id = key_id
 
@@ -511,7 +511,7 @@ class WriteQuorumError(DeviceUnavailableError):
     """
 
     def __init__(self, needed_count: int, node_count: int) -> None:
-        super().__init__(f"Fewer than {needed_count} of {node_count} nodes can take this write")
+        super().__init__(f"Fewer than {needed_count} of {node_count} nodes can accept this write")
 
 
 class OverloadedError(OperatingError):

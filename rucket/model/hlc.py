@@ -78,7 +78,9 @@ class HlcClock:
         """
         if remote.physical_ms - self._wall_clock_ms() > REMOTE_SKEW_MS_MAX:
             self.rejected_count += 1
-            raise RemoteClockSkewError(f"stamp of {remote.physical_ms} ms is ahead of our clock")
+            raise RemoteClockSkewError(
+                f"remote timestamp {remote.physical_ms} ms is too far ahead of the local clock"
+            )
         self._last = max(self._last, remote.value)
         return self.now()
 

@@ -289,7 +289,7 @@ def decode_piece(sent: Buffer) -> bytes:
     view = memoryview(sent)
     data = _unpack(view[: -_CRC.size], PIECE_SIZE_BYTES_MAX)
     if _CRC.unpack(view[-_CRC.size :])[0] != crc32c(data):
-        raise MalformedMessageError("the piece isn't what was sent: its CRC32C differs")
+        raise MalformedMessageError("CRC32C mismatch in a transferred piece of an object")
     return data
 
 
@@ -311,8 +311,11 @@ def _unpack(data: Buffer, size_bytes_max: int) -> bytes:
         except zlib.error as error:
             raise MalformedMessageError(str(error)) from error
         if not unpacker.eof:
-            raise MalformedMessageError(f"it has more than {size_bytes_max} bytes, or no end")
+            raise MalformedMessageError(
+                f"the compressed message is truncated or expands to more than {size_bytes_max} "
+                "bytes"
+            )
         return plain
     if kind != _PLAIN or len(rest) > size_bytes_max:
-        raise MalformedMessageError("it is neither compressed nor plain, or too large")
+        raise MalformedMessageError("the message has an unknown compression flag or is too large")
     return bytes(rest)

@@ -58,7 +58,7 @@ class Acceptor:
             except OSError as error:
                 if error.errno not in _OUT_OF_MEANS:
                     raise
-                _logger.warning("no connection can be accepted: %s", error)
+                _logger.warning("cannot accept connections: %s", error)
                 self._loop.remove_reader(self._socket)
                 self._again = self._loop.call_later(ACCEPT_AGAIN_AFTER_S, self._listen)
                 return

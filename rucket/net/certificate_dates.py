@@ -20,7 +20,7 @@ def why_refused(certificate: Path, wall_ms: int) -> str:
     shown = x509.load_pem_x509_certificate(certificate.read_bytes())
     now = dt.datetime.fromtimestamp(wall_ms / 1000, dt.UTC)
     if now > shown.not_valid_after_utc:
-        return f"it has expired on {shown.not_valid_after_utc:%Y-%m-%d}"
+        return f"it expired on {shown.not_valid_after_utc:%Y-%m-%d}"
     if now < shown.not_valid_before_utc:
-        return f"it is valid from {shown.not_valid_before_utc:%Y-%m-%d} on"
+        return f"it is not valid before {shown.not_valid_before_utc:%Y-%m-%d}"
     return ""

@@ -88,12 +88,12 @@ def check_hello(message: bytes) -> int:
         UnknownFormatError: the peer uses a different protocol version.
     """
     if len(message) < _HELLO_START.size or not message.startswith(_MAGIC):
-        raise ConnectionLostError("the other side doesn't speak the commit protocol")
+        raise ConnectionLostError("the peer does not use the commit protocol")
     _, format_version, feature_level = _HELLO_START.unpack_from(message)
     if format_version != PROTOCOL_FORMAT_VERSION or feature_level != FEATURE_LEVEL:
         raise UnknownFormatError("the commit protocol", format_version, PROTOCOL_FORMAT_VERSION)
     if len(message) != _HELLO.size:
-        raise ConnectionLostError("the other side's hello has another size")
+        raise ConnectionLostError("the peer's hello message has the wrong size")
     position: int = _HELLO.unpack(message)[3]
     return position
 

@@ -61,21 +61,23 @@ class DnsMembers(MemberFinder):
             resolver = self._resolver()
             hosts = self._hosts(resolver)
             if not hosts:
-                troubles.append(f"DNS has no SRV records of {self._name}")
+                troubles.append(f"DNS has no SRV records for {self._name}")
             for host, ports in hosts.items():
                 name = host.partition(".")[0]
                 address = _address_of(resolver, host)
                 if not address:
-                    troubles.append(f"DNS has no address of {host}")
+                    troubles.append(f"DNS has no address for {host}")
                 elif not is_place_of_member(address):
-                    troubles.append(f"DNS says that {host} is at {address}, where no node can be")
+                    troubles.append(
+                        f"{host} resolves to {address}, which is not a valid node address"
+                    )
                 elif name == address.replace(".", "-").replace(":", "-"):
                     troubles.append(
-                        f"{host} has no host name; the pods of a StatefulSet have names if this "
-                        "service is its serviceName"
+                        f"{host} has no stable host name: use a StatefulSet with this service as "
+                        "its serviceName"
                     )
                 elif len(ports) > 1 or name in seen:
-                    troubles.append(f"DNS has several hosts or ports of {name}")
+                    troubles.append(f"DNS has several hosts or ports for {name}")
                     members.pop(name, None)
                 else:
                     members[name] = (address, ports[0])
@@ -88,7 +90,7 @@ class DnsMembers(MemberFinder):
         try:
             resolver = dns.resolver.Resolver(configure=self._server is None)
         except dns.exception.DNSException as error:
-            raise _NoAnswerError(f"/etc/resolv.conf names no DNS server: {error}") from error
+            raise _NoAnswerError(f"/etc/resolv.conf lists no DNS server: {error}") from error
         if self._server is not None:
             host, resolver.port = self._server
             resolver.nameservers = [host]
@@ -96,8 +98,8 @@ class DnsMembers(MemberFinder):
             servers = [each for each in resolver.nameservers if not is_metadata_address(str(each))]
             if not servers:
                 raise _NoAnswerError(
-                    "/etc/resolv.conf names no DNS server but a cloud's metadata service, which is "
-                    "never asked: set cluster.dns_server"
+                    "the only DNS server in /etc/resolv.conf is a cloud metadata service, which "
+                    "Rucket never contacts: set cluster.dns_server"
                 )
             resolver.nameservers = servers
         resolver.timeout, resolver.lifetime = _TRY_S, ANSWER_S
@@ -112,7 +114,7 @@ class DnsMembers(MemberFinder):
                 hosts.setdefault(host, set()).add(self._port or record.port)
         if len(hosts) > HOSTS_MAX:
             raise _NoAnswerError(
-                f"DNS names {len(hosts)} hosts for {self._name}: check cluster.discover"
+                f"DNS returned {len(hosts)} hosts for {self._name}: check cluster.discover"
             )
         return {host: sorted(ports) for host, ports in sorted(hosts.items())}
 

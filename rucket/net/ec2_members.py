@@ -143,13 +143,13 @@ class Ec2Members(MemberFinder):
                 answer_size_bytes_max=ANSWER_SIZE_BYTES_MAX,
             )
         except FAILURES as error:
-            raise _NoAnswerError(f"doesn't answer: {type(error).__name__} {error}") from error
+            raise _NoAnswerError(f"did not respond: {type(error).__name__} {error}") from error
         finally:
             client.close()
         if status != HTTPStatus.OK:
-            raise _NoAnswerError(f"answers with status {status}: {_reason(content)}")
+            raise _NoAnswerError(f"responded with status {status}: {_reason(content)}")
         if not is_whole:
-            raise _NoAnswerError(f"says more than {ANSWER_SIZE_BYTES_MAX:,} bytes")
+            raise _NoAnswerError(f"sent a response of more than {ANSWER_SIZE_BYTES_MAX:,} bytes")
         return content
 
 
@@ -200,13 +200,15 @@ class _Answer:
         try:
             parser.Parse(content, True)  # noqa: FBT003 - expat knows no keywords
         except expat.ExpatError as error:
-            raise _NoAnswerError(f"doesn't answer as EC2 does: {error}") from error
+            raise _NoAnswerError(f"sent an invalid EC2 response: {error}") from error
 
     def _begin(self, name: str, _: dict[str, Any]) -> None:
         self._path.append(name.rpartition(":")[2])
         self._text = ""
         if len(self._path) == 1 and self._path[0] != "DescribeInstancesResponse":
-            raise _NoAnswerError(f"doesn't answer as EC2 does, but with {name[:40]!r}")
+            raise _NoAnswerError(
+                f"sent an invalid EC2 response with the root element {name[:40]!r}"
+            )
         if tuple(self._path[1:]) == _INSTANCE:
             self.instances.append(_Instance())
 
@@ -238,4 +240,4 @@ class _Answer:
 
 
 def _refuse_dtd(*_: object) -> None:
-    raise _NoAnswerError("doesn't answer as EC2 does, but with a DTD")
+    raise _NoAnswerError("sent an invalid EC2 response that contains a DTD")

@@ -199,9 +199,11 @@ class _Answer(ForwardedAnswer):
             with self._loan.use():
                 piece = self._response.read(_PIECE_SIZE_BYTES)
         except FAILURES as error:
-            raise RegionUnreachableError(f"the answer broke off: {error!r}") from error
+            raise RegionUnreachableError(
+                f"the other region's response was interrupted: {error!r}"
+            ) from error
         if not piece and self._response.length:
-            raise RegionUnreachableError("the answer broke off")
+            raise RegionUnreachableError("the other region's response ended early")
         return piece
 
     @override

@@ -26,7 +26,7 @@ class FramingFault(enum.StrEnum):
     """The ways in which a peer can violate the framing."""
 
     OVERSIZE = "the other side announced a message that is too large"
-    TRUNCATED = "the other side was gone in the middle of a message"
+    TRUNCATED = "the other side disconnected in the middle of a message"
 
 
 class FramedConnection(asyncio.Protocol):

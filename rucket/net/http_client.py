@@ -135,7 +135,7 @@ class Loan:
         """
         with self._lock:
             if self._is_over:
-                raise ConnectionAbortedError("it was broken off")
+                raise ConnectionAbortedError("the request was aborted")
             self._is_used = True
         try:
             yield self._connection
@@ -323,7 +323,7 @@ class HttpClient:
         try:
             found = socket.getaddrinfo(self.host, self.port, type=socket.SOCK_STREAM)
         except UnicodeError as error:
-            raise OSError(f"DNS can't have the name {self.host}") from error
+            raise OSError(f"{self.host} is not a valid DNS name") from error
         failure: OSError | None = None
         for *_, address in found:
             host = str(address[0])
@@ -337,4 +337,4 @@ class HttpClient:
             else:
                 connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 return connected
-        raise failure or OSError("it has no address")
+        raise failure or OSError("the host has no address")

@@ -56,12 +56,12 @@ def decode_member_hello(message: bytes) -> MemberHello:
         UnknownHelloError: the peer is incompatible.
     """
     if len(message) < _HELLO.size or not message.startswith(_MAGIC):
-        raise UnknownHelloError("it doesn't speak the protocol between nodes")
+        raise UnknownHelloError("the peer does not use Rucket's node-to-node protocol")
     _, format_version, feature_level = _HELLO.unpack_from(message)
     if format_version != MEMBER_PROTOCOL_FORMAT_VERSION:
         raise UnknownHelloError(
-            f"it speaks version {format_version} of the protocol between nodes, and this node "
-            f"version {MEMBER_PROTOCOL_FORMAT_VERSION}: run the same release on both"
+            f"the peer uses version {format_version} of the node-to-node protocol, but this node "
+            f"uses version {MEMBER_PROTOCOL_FORMAT_VERSION}: run the same release on both"
         )
     if len(message) < _HELLO.size + _NEWEST.size:
         return MemberHello(feature_level, feature_level)

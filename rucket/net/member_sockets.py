@@ -127,11 +127,11 @@ class MemberSockets(MemberTransport):
 
     def _explain(self, error: Exception) -> str:
         if isinstance(error, TimeoutError):
-            return f"it doesn't answer within {self.timeout_s:g} s"
+            return f"no response within {self.timeout_s:g} s"
         if isinstance(error, ssl.SSLCertVerificationError):
             return explain_certificate(error)
         if isinstance(error, ConnectionLostError) and not isinstance(error, UnknownHelloError):
-            return "it closed the connection; its log says why"
+            return "the peer closed the connection: see its log for the reason"
         return str(error)
 
     @override
@@ -217,7 +217,7 @@ class MemberListener(Listener):
         assert task is not None, "a coroutine is run by a task"
         if len(self._shaking) >= HANDSHAKES_MAX:
             oldest = next(iter(self._shaking))
-            why = f"{HANDSHAKES_MAX} handshakes are under way already"
+            why = f"{HANDSHAKES_MAX} handshakes are already in progress"
             self._refuse(Refusal.TOO_MANY, self._shaking.pop(oldest), why)
             oldest.cancel()
         self._shaking[task] = host
@@ -254,7 +254,9 @@ class MemberListener(Listener):
         if not begin:
             raise ConnectionLostError("it sent nothing")
         if begin != _TLS_HANDSHAKE:
-            raise _RefusedError(Refusal.NO_TLS, "it doesn't speak TLS, as nodes do")
+            raise _RefusedError(
+                Refusal.NO_TLS, "the client does not use TLS, so it is not a Rucket node"
+            )
         try:
             await asyncio.get_running_loop().connect_accepted_socket(
                 lambda: connection,
@@ -266,7 +268,7 @@ class MemberListener(Listener):
         except TimeoutError:
             raise
         except OSError as error:
-            why = f"it has another cluster.secret or peer key, or its log says why ({error})"
+            why = f"the peer may have a different cluster.secret or peer key: see its log ({error})"
             raise _RefusedError(Refusal.WRONG_SECRET, why) from error
         if member not in self._sockets.addresses:
             why = f"{member} isn't a node of this cluster: it has left, or never joined"
@@ -297,5 +299,5 @@ class MemberListener(Listener):
 def _of_transport(connection: FramedConnection, name: str) -> Any:
     """Returns transport information. Raises if the connection closed before it was set up."""
     if connection.transport is None:
-        raise ConnectionResetError("the other side has closed it")
+        raise ConnectionResetError("the peer closed the connection")
     return connection.transport.get_extra_info(name)

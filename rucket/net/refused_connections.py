@@ -69,4 +69,7 @@ def explain_certificate(error: ssl.SSLCertVerificationError) -> str:
         return "another node has this address: correct cluster.peers"
     if error.verify_code in {_NOT_YET_VALID, _EXPIRED}:
         return f"its clock and this node's are more than {CLOCKS_APART_DAYS_MAX} days apart"
-    return "it has another cluster.secret, or its first peer key isn't in cluster.peer_keys here"
+    return (
+        "it has a different cluster.secret, or its first peer key is not in this node's "
+        "cluster.peer_keys"
+    )

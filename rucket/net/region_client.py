@@ -82,7 +82,9 @@ class RegionClient(OtherRegion):
     def tell(self, batch: Batch) -> Answer:
         answer = self._understood(self._ask("POST", "/changes", encode_message(batch)), Answer)
         if len(answer.results) != len(batch.changes):
-            raise RegionRefusesError(f"region {self._name} answers another request")
+            raise RegionRefusesError(
+                f"region {self._name} sent a response that does not match the request"
+            )
         return answer
 
     @override
@@ -139,14 +141,14 @@ class RegionClient(OtherRegion):
 
     def _throttle(self, size_bytes: int) -> None:
         if self._ended.wait(self._wait_s(size_bytes)):
-            raise RegionUnreachableError(f"region {self._name} isn't asked any more")
+            raise RegionUnreachableError(f"the client for region {self._name} is closed")
 
     def _first_answer(self, ask: Callable[[HttpClient], T]) -> T:
         """Tries the nodes in turn and returns the first response."""
         reasons = []
         for place in (*range(self._first, len(self._nodes)), *range(self._first)):
             if self._ended.is_set():
-                raise RegionUnreachableError(f"region {self._name} isn't asked any more")
+                raise RegionUnreachableError(f"the client for region {self._name} is closed")
             node = self._nodes[place]
             try:
                 answer = ask(node)
@@ -156,7 +158,7 @@ class RegionClient(OtherRegion):
             else:
                 self._first = place
                 return answer
-        raise RegionUnreachableError(f"region {self._name} doesn't answer: {'; '.join(reasons)}")
+        raise RegionUnreachableError(f"region {self._name} is not responding: {'; '.join(reasons)}")
 
     @override
     def close(self) -> None:
@@ -169,8 +171,8 @@ class RegionClient(OtherRegion):
             return decode_message(data, kind)
         except MalformedMessageError as error:
             raise RegionRefusesError(
-                f"the answer of region {self._name} isn't understood ({error}): do both run the "
-                "same version?"
+                f"cannot decode the response from region {self._name} ({error}): check that both "
+                "regions run the same version"
             ) from error
 
     def _ask(self, method: str, path: str, body: bytes = b"") -> bytes:
@@ -194,12 +196,12 @@ class RegionClient(OtherRegion):
     def _body_of(self, answer: HttpAnswer) -> bytes:
         if answer.status == HTTPStatus.OK:
             if not answer.is_whole:
-                raise RegionRefusesError(f"region {self._name} sends too long an answer")
+                raise RegionRefusesError(f"region {self._name} sent a response that is too large")
             return answer.body
         reason = answer.body.decode(errors="replace")[:500]
         if answer.status == HTTPStatus.INSUFFICIENT_STORAGE:
-            reason = f"it has no room left: {reason}"
-        raise RegionRefusesError(f"region {self._name} refuses: {reason}")
+            reason = f"it is out of space: {reason}"
+        raise RegionRefusesError(f"region {self._name} refused the request: {reason}")
 
     def _refuse_foreign(self, node: HttpClient, error: Exception) -> None:
         """Raises if the error shows that the peer failed authentication, which a retry cannot
@@ -209,10 +211,10 @@ class RegionClient(OtherRegion):
             isinstance(error, ssl.SSLError) and "ALERT" in str(error).upper()
         ):
             raise RegionRefusesError(
-                f"the server at {node.host_header} isn't region {self._name} of this "
-                f"deployment, or its certificate has expired ({_cause(error)}): geo.secret has to "
-                "be the same everywhere, each first key of geo.peer_keys in the others' lists, "
-                "and clocks less than a year apart"
+                f"the server at {node.host_header} isn't region {self._name} of this deployment, "
+                f"or its certificate has expired ({_cause(error)}). Check that geo.secret is the "
+                "same everywhere, that each region's first key in geo.peer_keys is listed in "
+                "the other regions, and that the clocks are less than a year apart"
             ) from error
 
 

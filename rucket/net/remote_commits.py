@@ -188,7 +188,7 @@ class RemoteCommits(Commits, Cluster):
             for question in self._waiting.values():
                 question.look_count += 1
                 if question.look_count > _LOOKS_PER_TIMEOUT:
-                    error = CommitUnknownError("the node process didn't answer in time")
+                    error = CommitUnknownError("the node process did not respond in time")
                     question.promise.set_exception(error)
 
     async def _run(self) -> NoReturn:
@@ -214,7 +214,7 @@ class RemoteCommits(Commits, Cluster):
             if error.is_exhaustion:
                 return
             if not self._obstacle:
-                _logger.error("writes are answered 503: %s", error)  # noqa: TRY400
+                _logger.error("writes are failing with 503: %s", error)  # noqa: TRY400
             self._obstacle = f"nothing can be written now: {error}"
         else:
             self._obstacle = ""
@@ -252,7 +252,7 @@ class RemoteCommits(Commits, Cluster):
                 promise.set_result(decode_outcome(encoded))
             except (ConnectionLostError, MalformedOutcomeError) as error:
                 promise.set_exception(
-                    CommitUnknownError(f"the answer of the node process can't be read: {error}")
+                    CommitUnknownError(f"cannot decode the response of the node process: {error}")
                 )
         elif question.is_repeated:
             # The refusal covers only this attempt. The first attempt may still be in a Raft log.

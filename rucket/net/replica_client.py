@@ -171,7 +171,7 @@ class CopiesClient(Member):
             now_s = self._clock.monotonic_s()
             self._heartbeats.heard(now_s, 0.0)
             self._is_away = False
-            _logger.warning("node %s answers again", self.name)
+            _logger.warning("node %s is responding again", self.name)
 
     def is_gone(self, error: Exception) -> None:
         """Marks the peer as down. Requests fail immediately until it responds again."""
@@ -189,10 +189,10 @@ class CopiesClient(Member):
             else:
                 reason = f"{type(error).__name__} {error}"
             where = f"{self._client.host}, port {self._client.port}"
-            _logger.warning("node %s at %s doesn't answer: %s", self.name, where, reason)
+            _logger.warning("node %s at %s is not responding: %s", self.name, where, reason)
 
     def _unavailable(self) -> DeviceUnavailableError:
-        return DeviceUnavailableError(f"node {self.name} doesn't answer")
+        return DeviceUnavailableError(f"node {self.name} is not responding")
 
     # --- connections
 
@@ -256,7 +256,7 @@ class CopiesClient(Member):
 
     def _refusal(self, answer: HttpAnswer) -> DeviceError:
         reason = answer.body[:200].decode(errors="replace")
-        return DeviceError(f"node {self.name} answers {answer.status}: {reason}")
+        return DeviceError(f"node {self.name} responded with status {answer.status}: {reason}")
 
     # --- queries
 
@@ -277,7 +277,7 @@ class CopiesClient(Member):
                 raise self._refusal(answer)
             data = answer.body
             if len(data) != size_bytes or answer.headers[CRC_HEADER] != str(crc32c(data)):
-                raise DeviceError(f"a blob from node {self.name} was damaged on its way")
+                raise DeviceError(f"a blob from node {self.name} was corrupted in transit")
             return data
 
     @override
@@ -304,7 +304,7 @@ class CopiesClient(Member):
                     found += decode_sizes(answer.body, len(some))
                 except MalformedMessageError as error:
                     raise DeviceError(
-                        f"node {self.name} sends an invalid answer: {error}"
+                        f"node {self.name} sent an invalid response: {error}"
                     ) from error
         return found
 
@@ -381,9 +381,9 @@ class CopiesClient(Member):
         try:
             entries = msgspec.msgpack.decode(answer.body, type=list[LogEntry])
         except msgspec.DecodeError as error:
-            raise DeviceError(f"node {self.name} isn't understood: {error}") from error
+            raise DeviceError(f"node {self.name} sent invalid log records: {error}") from error
         if not entries or entries[0].sequence_number != after + 1:
-            raise DeviceError(f"node {self.name} answers with other records than the next ones")
+            raise DeviceError(f"node {self.name} did not send the requested log records")
         return entries
 
     @override
@@ -393,7 +393,7 @@ class CopiesClient(Member):
             if answer.status == HTTPStatus.OK:
                 return msgspec.json.decode(answer.body, type=tuple[JobStatus, ...])
         except UNDECODABLE as error:
-            raise DeviceError(f"node {self.name} says something unknown of its jobs") from error
+            raise DeviceError(f"node {self.name} sent an invalid job status") from error
         raise self._refusal(answer)
 
     # --- background operations
@@ -449,9 +449,9 @@ class CopiesClient(Member):
                 answer = self._ask("POST", "/batch", batch, {**span.headers}, timeout_s=DURABLE_S)
                 is_taken = answer.status == HTTPStatus.OK
                 if not is_taken:
-                    _logger.warning("replicas aren't taken: %s", self._refusal(answer))
+                    _logger.warning("failed to send replicas: %s", self._refusal(answer))
             except DeviceUnavailableError as error:
-                _logger.debug("replicas aren't taken: %s", error)
+                _logger.debug("failed to send replicas: %s", error)
             finally:
                 self.count(-len(batch))
                 ended(is_taken)
@@ -596,7 +596,7 @@ class _Upload(CopyUpload):
             while self._send_next():
                 pass
         except (*_FAILURES, DeviceError) as error:
-            _logger.debug("a replica isn't taken by node %s: %s", self._client.name, error)
+            _logger.debug("failed to send a replica to node %s: %s", self._client.name, error)
             self._end(has_it=False)
         finally:
             if self._is_over and self._connection is not None:
@@ -617,7 +617,7 @@ class _Upload(CopyUpload):
             connection = self._connection = client.connect(DURABLE_S)
             self._send_head(connection)
         elif client.is_away:  # the peer may have gone down while the upload was idle
-            raise DeviceError("it doesn't answer")
+            raise DeviceError("the node is not responding")
         client.begin(connection)
         try:
             if piece:
@@ -667,4 +667,4 @@ class _Upload(CopyUpload):
         data = answer.read(READ_SIZE_BYTES_MAX)
         if answer.status != HTTPStatus.OK:
             reason = data[:200].decode(errors="replace")
-            raise DeviceError(f"it answers {answer.status}: {reason}")
+            raise DeviceError(f"the node responded with status {answer.status}: {reason}")

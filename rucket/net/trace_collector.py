@@ -90,9 +90,9 @@ class TraceCollector:
         except FAILURES as error:
             raise DeliveryFailedError(f"{type(error).__name__} {error}") from error
         if status in _PASSING:
-            raise DeliveryFailedError(f"it answers with status {status}")
+            raise DeliveryFailedError(f"the collector responded with status {status}")
         if status != HTTPStatus.OK:
-            return CollectorAnswer(len(spans), f"it answers with status {status}")
+            return CollectorAnswer(len(spans), f"the collector responded with status {status}")
         return CollectorAnswer(min(refused_count(answer), len(spans)))
 
     def close(self) -> None:

@@ -100,7 +100,7 @@ class VaultTransit(KeyService):
         try:
             secret, sealed = _decoded(made["plaintext"]), made["ciphertext"].encode()
         except (KeyError, AttributeError, ValueError) as error:
-            raise self._unavailable("it answers without a key") from error
+            raise self._unavailable("the response contains no key") from error
         return _key(secret, key_id, context), sealed
 
     @override
@@ -111,7 +111,7 @@ class VaultTransit(KeyService):
         try:
             return _key(_decoded(opened["plaintext"]), key_id, context)
         except (KeyError, ValueError) as error:
-            raise self._unavailable("it answers without a key") from error
+            raise self._unavailable("the response contains no key") from error
 
     def _ask(self, path: str, key_id: str, context: bytes, **fields: str) -> dict[str, Any]:
         """Sends a request and returns the ``data`` field of the response.
@@ -125,7 +125,9 @@ class VaultTransit(KeyService):
         if not self._is_silent:
             return self._ask_now(path, key_id, context, fields)
         if not self._trial.acquire(blocking=False):
-            raise KeyServiceUnavailableError(f"the key service at {self._host} doesn't answer yet")
+            raise KeyServiceUnavailableError(
+                f"the key service at {self._host} is still not responding"
+            )
         try:
             return self._ask_now(path, key_id, context, fields)
         finally:
@@ -158,23 +160,24 @@ class VaultTransit(KeyService):
         if status // 100 == 2:  # noqa: PLR2004 - 2xx
             if self._trouble:
                 self._trouble = ""
-                _logger.info("the key service at %s answers again", self._host)
+                _logger.info("the key service at %s is responding again", self._host)
             data = answer.get("data")
             return data if isinstance(data, dict) else {}
         said = "; ".join(map(str, answer.get("errors") or [])) or f"status {status}"
         if status == _NOT_FOUND or (status == _BAD_REQUEST and _NO_KEY in said):
-            self._note(f"it has no key {key_id!r} at {self._target.mount!r}: make it there")
+            self._note(f"it has no key {key_id!r} at {self._target.mount!r}: create the key there")
             raise KMSNotFoundException(f"Key '{key_id}' does not exist")
         if status == _FORBIDDEN:
             self._note(
-                f"it refuses the token for the key {key_id!r} ({said}): renew it, and let its "
-                f"policy update {self._target.mount}/datakey/plaintext/{key_id} and "
+                f"it refuses the token for the key {key_id!r} ({said}): renew the token, and "
+                "grant its policy update access to "
+                f"{self._target.mount}/datakey/plaintext/{key_id} and "
                 f"{self._target.mount}/decrypt/{key_id}"
             )
             raise AccessDenied(f"This server isn't allowed to use the KMS key '{key_id}'.")
         if status == _BAD_REQUEST and fields:
             raise CorruptionError(
-                "a sealed key", f"it doesn't open with the key {key_id!r}: {said}"
+                "a sealed key", f"it cannot be decrypted with the key {key_id!r}: {said}"
             )
         if status == _SEALED:
             said = f"it is sealed, or has no leader: unseal it ({said})"
@@ -204,9 +207,9 @@ def _decoded(text: str) -> bytes:
     try:
         secret = base64.b64decode(text, validate=True)
     except (binascii.Error, TypeError) as error:
-        raise ValueError("no base64") from error
+        raise ValueError("the key is not valid base64") from error
     if len(secret) != _KEY_SIZE_BYTES:
-        raise ValueError("no key of 256 bits")
+        raise ValueError("the key does not have 256 bits")
     return secret
 
 

@@ -63,10 +63,10 @@ class Webhook:
             )
         except FAILURES as error:
             raise DeliveryFailedError(
-                f"{client.host} can't be told: {type(error).__name__} {error}"
+                f"cannot deliver events to {client.host}: {type(error).__name__} {error}"
             ) from error
         if status // 100 != 2:  # noqa: PLR2004 - 2xx
-            raise DeliveryFailedError(f"{client.host} answered with status {status}")
+            raise DeliveryFailedError(f"{client.host} responded with status {status}")
 
     def close(self) -> None:
         """Closes the connection."""

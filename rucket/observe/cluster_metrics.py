@@ -24,7 +24,7 @@ class RefusedConnectionMetrics:
     def __init__(self, reasons: Iterable[str]) -> None:
         self._refused = counter(
             "rucket_cluster_refused_connections_total",
-            "Connections to the port for other nodes that were refused or cut off, by reason.",
+            "Connections to the cluster port that were refused or terminated, by reason.",
             "reason",
         )
         for reason in reasons:
@@ -44,30 +44,36 @@ class QuorumMetrics:
     def __init__(self) -> None:
         self._seen: set[str] = set()
         self._has_leader = gauge(
-            "rucket_cluster_has_leader", "1 where this node knows the leader, else 0."
+            "rucket_cluster_has_leader", "1 if this node knows the current leader, otherwise 0."
         )
-        self._is_leader = gauge("rucket_cluster_is_leader", "1 on the leader.")
+        self._is_leader = gauge(
+            "rucket_cluster_is_leader", "1 if this node is the leader, otherwise 0."
+        )
         self._is_ready = gauge(
-            "rucket_cluster_is_ready", "1 where this node has the cluster's metadata, and serves."
+            "rucket_cluster_is_ready",
+            "1 if this node has the cluster's metadata and is serving requests, otherwise 0.",
         )
         self._term = gauge(
-            "rucket_cluster_term", "Term of the current leader; it rises with each election."
+            "rucket_cluster_term", "Current Raft term, which increases with each election."
         )
-        self._voters = gauge("rucket_cluster_voters", "Voters of the cluster.")
+        self._voters = gauge("rucket_cluster_voters", "Number of Raft voters in the cluster.")
         self._voters_in_reach = gauge(
-            "rucket_cluster_voters_in_reach", "Voters that this node reaches, itself included."
+            "rucket_cluster_voters_in_reach",
+            "Number of voters that this node can reach, including itself.",
         )
         self._node_in_reach = gauge(
-            "rucket_cluster_node_in_reach", "1 for each node that this one reaches, else 0.", "node"
+            "rucket_cluster_node_in_reach",
+            "1 if this node can reach the labeled node, otherwise 0.",
+            "node",
         )
         self._behind = gauge(
             "rucket_cluster_behind_entries",
-            "Entries of the replicated log that each node hasn't confirmed; known to the leader.",
+            "Raft log entries that each node has not acknowledged. Reported by the leader.",
             "node",
         )
         self._clock = gauge(
             "rucket_cluster_clock_deviation_seconds",
-            "Deviation of each node's clock from those of the voters' majority; above 0: ahead.",
+            "Offset of each node's clock from the majority of voters. Positive means ahead.",
             "node",
         )
 

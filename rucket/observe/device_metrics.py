@@ -41,15 +41,17 @@ class DeviceMetrics(Collector):
         """Yields the state, free space and used space of each device."""
         state = GaugeMetricFamily(
             "rucket_storage_device_state",
-            "1 for the device's state: ok, failed (only read), lost, draining, drained.",
+            "1 for the device's current state: ok, failed (read-only), lost, draining or drained.",
             labels=["device", "path", "state"],
         )
         free = GaugeMetricFamily(
-            "rucket_storage_device_free_bytes", "Room left on a device.", labels=["device", "path"]
+            "rucket_storage_device_free_bytes",
+            "Free space on the device, in bytes.",
+            labels=["device", "path"],
         )
         used = GaugeMetricFamily(
             "rucket_storage_device_used_bytes",
-            "Bytes used on a device, by whatever is there.",
+            "Used space on the device in bytes, including files that are not Rucket's.",
             labels=["device", "path"],
         )
         for device in self._look():
@@ -67,7 +69,7 @@ class HangingDevices:
     def __init__(self) -> None:
         self._hanging = gauge(
             "rucket_storage_device_hanging",
-            "Processes that have stopped using a device, since it doesn't answer.",
+            "Number of processes that have stopped using the device because it is unresponsive.",
             "device",
             mode="livesum",
         )
@@ -87,11 +89,14 @@ class DrainMetrics:
             "device",
         )
         self.bytes = counter(
-            "rucket_storage_device_drained_bytes_total", "Bytes of those blobs.", "device"
+            "rucket_storage_device_drained_bytes_total",
+            "Bytes moved to other devices by draining.",
+            "device",
         )
         self.left = gauge(
             "rucket_storage_device_undrainable",
-            "Damaged blobs, and segments with such, that draining could not move in its last pass.",
+            "Corrupt blobs, and segments that contain them, that the last drain pass could not "
+            "move.",
             "device",
             mode="max",
         )
@@ -125,19 +130,19 @@ class PackedMetrics:
     def __init__(self) -> None:
         self.segments = gauge(
             "rucket_storage_packed_segments",
-            "Closed segments of packed blobs.",
+            "Number of closed segments of packed blobs.",
             "device",
             mode="max",
         )
         self.live_bytes = gauge(
             "rucket_storage_packed_live_bytes",
-            "Bytes of living blobs in them.",
+            "Bytes of live blobs in closed segments.",
             "device",
             mode="max",
         )
         self.dead_bytes = gauge(
             "rucket_storage_packed_dead_bytes",
-            "Bytes of deleted blobs in them, which compaction can free.",
+            "Bytes of deleted blobs in closed segments, which compaction can free.",
             "device",
             mode="max",
         )
@@ -183,13 +188,16 @@ class UnsyncedMetrics:
     def __init__(self) -> None:
         self.blobs = gauge(
             "rucket_storage_unsynced_blobs",
-            "Blobs that aren't synced, and that a power cut could damage; those of gateways that "
-            "were killed aren't counted.",
+            "Unsynced blobs that a power failure could damage. Excludes blobs written by "
+            "gateways that were killed.",
             "device",
             mode="livesum",
         )
         self.bytes = gauge(
-            "rucket_storage_unsynced_bytes", "Bytes of these.", "device", mode="livesum"
+            "rucket_storage_unsynced_bytes",
+            "Total size of unsynced blobs, in bytes.",
+            "device",
+            mode="livesum",
         )
 
     def of_device(self, device_number: int) -> DeviceUnsyncedMetrics:

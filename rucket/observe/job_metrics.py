@@ -19,21 +19,21 @@ class JobMetrics:
 
     def __init__(self) -> None:
         self._runs = counter(
-            "rucket_job_runs_total", "Steps of background jobs that succeeded, by job.", "job"
+            "rucket_job_runs_total", "Successful steps of background jobs, by job.", "job"
         )
         self._failures = counter(
             "rucket_job_failures_total",
-            "Steps of background jobs that failed and are tried again, by job.",
+            "Failed steps of background jobs, by job. Failed steps are retried.",
             "job",
         )
         self._succeeded = gauge(
             "rucket_job_last_success_timestamp_seconds",
-            "When a step of a background job last succeeded, seconds since the Unix epoch.",
+            "Unix time of the last successful step of each background job.",
             "job",
             mode="max",
         )
         self._paused = gauge(
-            "rucket_job_paused", "Whether a background job is paused: 1 or 0.", "job"
+            "rucket_job_paused", "1 if the background job is paused, otherwise 0.", "job"
         )
 
     def begins(self, name: str) -> None:
@@ -61,13 +61,13 @@ class GarbageMetrics:
     def __init__(self) -> None:
         self._count = gauge(
             "rucket_garbage_blobs",
-            "Unreferenced blobs that wait for garbage collection; NaN while the node's index is "
-            "not current.",
+            "Unreferenced blobs awaiting garbage collection. NaN while the node's index is not "
+            "up to date.",
         )
         self._age = gauge(
             "rucket_garbage_oldest_age_seconds",
-            "Time for which the oldest unreferenced blob has waited for garbage collection; 0 if "
-            "there is none, NaN while the node's index is not current.",
+            "Age of the oldest blob awaiting garbage collection. 0 if there is none, and NaN "
+            "while the node's index is not up to date.",
         )
 
     def measured(self, blob_count: int, age_s: float) -> None:
@@ -89,22 +89,30 @@ class ScrubMetrics:
     """
 
     def __init__(self, kinds: Iterable[str]) -> None:
-        self._blobs = counter("rucket_scrub_blobs_verified_total", "Blobs verified to their end.")
-        self._bytes = counter("rucket_scrub_bytes_verified_total", "Bytes of blobs verified.")
-        self._rows = counter("rucket_scrub_rows_verified_total", "Rows of the index verified.")
+        self._blobs = counter(
+            "rucket_scrub_blobs_verified_total", "Blobs fully verified by the scrubber."
+        )
+        self._bytes = counter(
+            "rucket_scrub_bytes_verified_total", "Blob bytes verified by the scrubber."
+        )
+        self._rows = counter(
+            "rucket_scrub_rows_verified_total", "Index rows verified by the scrubber."
+        )
         self._errors = counter(
-            "rucket_scrub_errors_total", "Damages found, by kind; again in every cycle.", "kind"
+            "rucket_scrub_errors_total",
+            "Errors found by the scrubber, by kind. An unrepaired error is counted in every cycle.",
+            "kind",
         )
         for kind in kinds:
             self._errors.labels(kind)
         self._completed = gauge(
             "rucket_scrub_last_cycle_completed_timestamp_seconds",
-            "End of the last complete cycle, seconds since the Unix epoch; 0 before the first one.",
+            "Unix time at which the last scrub cycle completed, or 0 if none has.",
             mode="max",
         )
         self._progress = gauge(
             "rucket_scrub_cycle_progress_ratio",
-            "Progress of the cycle, 0 to 1; 1 until the next one is due.",
+            "Progress of the current scrub cycle, from 0 to 1. Stays at 1 between cycles.",
             mode="max",
         )
 
@@ -128,25 +136,26 @@ class CheckpointMetrics:
     """Metrics for index checkpoints."""
 
     def __init__(self) -> None:
-        self._taken = counter("rucket_checkpoint_taken_total", "Checkpoints made.")
+        self._taken = counter("rucket_checkpoint_taken_total", "Index checkpoints created.")
         self._failed = counter(
             "rucket_checkpoint_failed_total",
-            "Checkpoints that could not be made; the log grows until one can.",
+            "Failed index checkpoints. The write-ahead log grows until a checkpoint succeeds.",
         )
         self._position = gauge(
             "rucket_checkpoint_position",
-            "Last record of the log in the newest checkpoint.",
+            "Sequence number of the last log record included in the newest checkpoint.",
             mode="max",
         )
         self._completed = gauge(
             "rucket_checkpoint_last_completed_timestamp_seconds",
-            "Time of the newest checkpoint, seconds since the Unix epoch; 0 before the first one.",
+            "Unix time of the newest checkpoint, or 0 if there is none.",
             mode="max",
         )
         self._size = gauge("rucket_checkpoint_size_bytes", "Size of the newest checkpoint.")
         self._duration = gauge(
             "rucket_checkpoint_duration_seconds",
-            "Duration of the newest checkpoint, in which the index's own WAL couldn't shrink.",
+            "Time taken to create the newest checkpoint. The index's own WAL cannot shrink "
+            "during this time.",
         )
 
     def taken(self, position: int, size_bytes: int, duration_s: float, completed_ms: int) -> None:
@@ -172,20 +181,20 @@ class BackupMetrics:
     def __init__(self, interval_s: float) -> None:
         self._completed = gauge(
             "rucket_backup_last_completed_timestamp_seconds",
-            "Time that the newest complete backup shows, seconds since the Unix epoch; 0 before "
-            "the first one, and on nodes that have never been the leader.",
+            "Unix time of the snapshot in the newest complete backup. 0 before the first backup "
+            "and on nodes that have never been the leader.",
             mode="max",
         )
         gauge(
             "rucket_backup_interval_seconds",
-            "Time from one scheduled backup to the next.",
+            "Configured interval between scheduled backups.",
             mode="max",
         ).set(interval_s)
         self._bytes = counter(
             "rucket_backup_copied_bytes_total", "Bytes of objects copied into backups."
         )
         self._failures = counter(
-            "rucket_backup_failures_total", "Backups that could not be made, and are tried again."
+            "rucket_backup_failures_total", "Failed backups. A failed backup is retried."
         )
 
     def seen(self, created_ms: int) -> None:
@@ -206,19 +215,19 @@ class EventMetrics:
 
     def __init__(self) -> None:
         self._delivered = counter(
-            "rucket_events_delivered_total", "Events that the webhook has taken."
+            "rucket_events_delivered_total", "Events accepted by the webhook."
         )
         self._failures = counter(
-            "rucket_events_delivery_failures_total", "Deliveries that failed and are tried again."
+            "rucket_events_delivery_failures_total",
+            "Failed event deliveries. A failed delivery is retried.",
         )
         self._lost = counter(
             "rucket_events_lost_records_total",
-            "Records of the log whose events are lost, since the log was removed before they were "
-            "delivered.",
+            "Log records that were discarded before their events could be delivered.",
         )
         self._backlog = gauge(
             "rucket_events_backlog_records",
-            "Backlog of the log's records that may have events to deliver.",
+            "Log records that have not yet been processed for event delivery.",
         )
 
     def delivered(self, event_count: int) -> None:
@@ -246,13 +255,13 @@ class AccessLogMetrics:
     def __init__(self) -> None:
         self._lines = counter(
             "rucket_access_log_lines_total",
-            "Lines of buckets' access logs: delivered; refused by their target, or no longer "
-            "configured; dropped, because the backlog was full.",
+            "Bucket access log lines by outcome: delivered, refused (the target denies access "
+            "or logging was disabled) or dropped (the spool was full).",
             "outcome",
         )
         self._age = gauge(
             "rucket_access_log_waiting_seconds",
-            "Age of the oldest line of buckets' access logs that can't be delivered now.",
+            "Age of the oldest bucket access log line that cannot currently be delivered.",
         )
 
     def delivered(self, line_count: int) -> None:
@@ -278,8 +287,8 @@ class LifecycleMetrics:
     def __init__(self) -> None:
         self._actions = counter(
             "rucket_lifecycle_actions_total",
-            "Objects expired, delete markers removed, versions moved to another storage class and "
-            "uploads ended by lifecycle rules.",
+            "Lifecycle actions performed: objects expired, delete markers removed, versions "
+            "transitioned and uploads aborted.",
             "action",
         )
 
@@ -294,11 +303,11 @@ class RotationMetrics:
     def __init__(self) -> None:
         self._rows = counter(
             "rucket_encryption_rotation_rows_total",
-            "Rows of the index that a key rotation has read.",
+            "Index rows scanned by key rotation.",
         )
         self._rewrapped = counter(
             "rucket_encryption_data_keys_rewrapped_total",
-            "Data keys that a key rotation has encrypted under the active master key.",
+            "Data keys that key rotation has rewrapped under the active master key.",
         )
 
     def looked_at(self, row_count: int, rewrapped_count: int) -> None:

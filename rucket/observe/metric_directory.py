@@ -34,4 +34,4 @@ def forget_process(directory: Path, name: str) -> None:
         try:
             path.unlink(missing_ok=True)
         except OSError as error:
-            _logger.warning("a metric of %s that isn't true any more stays: %s", name, error)
+            _logger.warning("cannot remove a stale metric file of process %s: %s", name, error)

@@ -70,7 +70,9 @@ def _allocate(filename: str, size_bytes: int) -> None:
 
 def _unkept(error: OSError) -> str:
     """Returns the path of a new in-memory file that exists until this process exits."""
-    _logger.warning("metrics of this process can't be kept: %s", error)
+    _logger.warning(
+        "cannot write the metric files, so metrics of this process will not be exported: %s", error
+    )
     return f"/proc/self/fd/{create_memory_file('metrics')}"
 
 
@@ -91,6 +93,6 @@ def join_metric_files(directory: str, name: str, role: str) -> None:
     values.MmapedDict = _AllocatedDict  # type: ignore[attr-defined]
     values.ValueClass = values.MultiProcessValue(lambda: name)  # type: ignore[no-untyped-call]
     running = gauge(
-        "rucket_process_up", "Processes of the server that run, by role.", "role", mode="livesum"
+        "rucket_process_up", "Number of running server processes, by role.", "role", mode="livesum"
     )
     running.labels(role).set(1)

@@ -43,24 +43,24 @@ class RequestMetrics:
     def __init__(self) -> None:
         self._requests_total = counter(
             "rucket_requests_total",
-            "Requests answered, by S3 operation and HTTP status.",
+            "Requests served, by S3 operation and HTTP status.",
             "operation",
             "status",
         )
         self._duration_seconds = histogram(
             "rucket_request_duration_seconds",
-            "Time from a request's head to the end of its answer, by S3 operation.",
+            "Time from receiving the request headers to the end of the response, by S3 operation.",
             "operation",
             buckets=REQUEST_DURATIONS_S,
         )
         self._request_bytes_total = counter(
-            "rucket_request_bytes_total", "Bytes of request bodies."
+            "rucket_request_bytes_total", "Bytes received in request bodies."
         )
         self._response_bytes_total = counter(
-            "rucket_response_bytes_total", "Bytes of response bodies."
+            "rucket_response_bytes_total", "Bytes sent in response bodies."
         )
         self._errors_total = counter(
-            "rucket_errors_total", "Requests answered with an error, by S3 error code.", "code"
+            "rucket_errors_total", "Error responses, by S3 error code.", "code"
         )
         self._requests: dict[tuple[str, int], int] = {}
         self._durations: dict[str, _Durations] = {}
@@ -126,35 +126,45 @@ class WalMetrics:
     """Metrics for the write-ahead log. Each method is called by a single thread at a time."""
 
     def __init__(self) -> None:
-        self._appends_total = counter("rucket_wal_appends_total", "Entries written to the log.")
-        self._bytes_total = counter("rucket_wal_bytes_total", "Bytes written to the log.")
+        self._appends_total = counter(
+            "rucket_wal_appends_total", "Entries written to the write-ahead log."
+        )
+        self._bytes_total = counter(
+            "rucket_wal_bytes_total", "Bytes written to the write-ahead log."
+        )
         self._fsync_duration_seconds = histogram(
             "rucket_wal_fsync_duration_seconds",
-            "Time that a sync of the log took.",
+            "Duration of write-ahead log syncs.",
             buckets=SYNC_DURATIONS_S,
         )
         self._batch_entries = histogram(
             "rucket_wal_batch_entries",
-            "Entries in one batch of the log.",
+            "Number of entries per write-ahead log batch.",
             buckets=BATCH_ENTRIES,
         )
 
         self._pending = gauge(
             "rucket_wal_pending_entries",
-            "Commands that wait for the next batch of the log.",
+            "Commands waiting for the next write-ahead log batch.",
             mode="livemostrecent",
         )
         self._unsynced_entries = gauge(
             "rucket_wal_unsynced_entries",
-            "Entries of the log that aren't synced, and that a power cut could lose.",
+            "Unsynced write-ahead log entries that a power failure could lose.",
             mode="livemostrecent",
         )
         self._unsynced_bytes = gauge(
-            "rucket_wal_unsynced_bytes", "Bytes of these, in the log.", mode="livemostrecent"
+            "rucket_wal_unsynced_bytes",
+            "Unsynced bytes in the write-ahead log.",
+            mode="livemostrecent",
         )
-        self._segments = gauge("rucket_wal_segments", "Segments of the log.", mode="livemostrecent")
+        self._segments = gauge(
+            "rucket_wal_segments", "Number of write-ahead log segments.", mode="livemostrecent"
+        )
         self._size_bytes = gauge(
-            "rucket_wal_size_bytes", "Size of the log's segments, about.", mode="livemostrecent"
+            "rucket_wal_size_bytes",
+            "Approximate total size of the write-ahead log segments.",
+            mode="livemostrecent",
         )
 
     def batch_written(self, entry_count: int, size_bytes: int, pending_count: int) -> None:
@@ -185,8 +195,8 @@ class TraceMetrics:
     def __init__(self) -> None:
         self._spans_total = counter(
             "rucket_trace_spans_total",
-            "Spans of traces: sent to the collector; refused by it; dropped, because too "
-            "many waited for it.",
+            "Trace spans by outcome: sent to the collector, refused by the collector, or "
+            "dropped because the queue was full.",
             "outcome",
         )
 
@@ -227,10 +237,12 @@ class StoredMetrics(Collector):
         yield GaugeMetricFamily("rucket_buckets_total", "Buckets.", counts.bucket_count)
         yield GaugeMetricFamily("rucket_objects_total", "Objects.", counts.object_count)
         yield GaugeMetricFamily(
-            "rucket_storage_bytes_total", "Bytes of objects.", counts.object_size_bytes
+            "rucket_storage_bytes_total",
+            "Total size of stored objects, in bytes.",
+            counts.object_size_bytes,
         )
         yield GaugeMetricFamily(
             "rucket_multipart_uploads_active",
-            "Multipart uploads that are open.",
+            "Multipart uploads in progress.",
             counts.upload_count,
         )

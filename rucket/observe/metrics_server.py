@@ -50,7 +50,7 @@ def serve_metrics(host: str, port: int, sources: Sequence[Collector]) -> Metrics
     try:
         listener = socket.create_server((host, port), family=family, backlog=_BACKLOG)
     except OSError as error:
-        raise OperatingError(f"can't serve metrics on {host} port {port}: {error}") from error
+        raise OperatingError(f"cannot serve metrics on {host} port {port}: {error}") from error
     registry = CollectorRegistry(auto_describe=False)
     for source in sources:
         registry.register(source)
@@ -114,7 +114,7 @@ class MetricsServer:
         try:
             return "200 OK", CONTENT_TYPE_PLAIN_0_0_4, generate_latest(self._registry)
         except Exception:  # noqa: BLE001 -- the outermost place of this thread; sources are others'
-            _log.warning("metrics can't be read", exc_info=True)
+            _log.warning("failed to collect metrics", exc_info=True)
             return "503 Service Unavailable", _PLAIN_TEXT, b"Metrics can't be read now.\n"
 
 

@@ -41,8 +41,8 @@ class RepairMetrics:
         self._unfit_count = 0
         self._missing_blobs = gauge(
             "rucket_repair_missing_blobs",
-            "Under-replicated blobs: a replica or fragment is missing on this node, or on a node "
-            "that is away. Of the latter, each blob is counted by one node.",
+            "Under-replicated blobs that lack a replica or fragment on this node or on a node "
+            "that is down. For a node that is down, each blob is counted by only one peer.",
         )
         self._counting = gauge(
             "rucket_repair_counting",
@@ -51,28 +51,32 @@ class RepairMetrics:
         )
         self._counting.set(1)
         self._missing_bytes = gauge(
-            "rucket_repair_missing_bytes", "Bytes of those blobs, as far as they are known."
+            "rucket_repair_missing_bytes", "Known total size of the missing blobs, in bytes."
         )
         self._fetched_blobs = counter(
             "rucket_repair_fetched_blobs_total",
             "Missing replicas and fragments that this node has fetched or rebuilt.",
         )
-        self._fetched_bytes = counter("rucket_repair_fetched_bytes_total", "Bytes of those blobs.")
+        self._fetched_bytes = counter(
+            "rucket_repair_fetched_bytes_total",
+            "Bytes of replicas and fragments fetched or rebuilt.",
+        )
         self._surplus = gauge(
             "rucket_repair_surplus_blobs",
-            "Surplus replicas and fragments: they are on this node until the right nodes have "
-            "theirs.",
+            "Surplus replicas and fragments, which this node keeps until their assigned nodes "
+            "have them.",
         )
         self._unfit = gauge(
             "rucket_repair_unfit_blobs",
-            "Blobs in more fragments than there are nodes, which this node is rewriting.",
+            "Blobs that this node is re-encoding because their fragment count does not match "
+            "the cluster size.",
         )
         self._refitted_bytes = counter(
-            "rucket_repair_refitted_bytes_total", "Bytes of such blobs that were rewritten."
+            "rucket_repair_refitted_bytes_total", "Bytes of blobs that were re-encoded."
         )
         self._lost = counter(
             "rucket_repair_lost_blobs_total",
-            "Lost blobs: objects need them, and no node has a replica.",
+            "Referenced blobs that were found to have no replica on any node.",
         )
         self._unrecoverable = gauge(
             "rucket_repair_unrecoverable_blobs",
@@ -82,8 +86,8 @@ class RepairMetrics:
         self._unrecoverable.set(0)
         self._backlog = gauge(
             "rucket_repair_backlog_records",
-            "Backlog of the log's records whose blobs replica repair hasn't checked, and one more "
-            "until it has compared all blobs of this node.",
+            "Log records that replica repair has not checked, plus 1 until the full scan of "
+            "this node's blobs has finished.",
         )
 
     def is_missing(

@@ -17,32 +17,32 @@ class RegionMetrics:
 
     def __init__(self) -> None:
         self._sent = counter(
-            "rucket_replication_sent_total", "Changes that another region has taken.", "region"
+            "rucket_replication_sent_total", "Changes accepted by the peer region.", "region"
         )
         self._records = gauge(
             "rucket_replication_backlog_records",
-            "Backlog of the log's records that another region lacks.",
+            "Log records not yet replicated to the peer region.",
             "region",
         )
         self._lag = gauge(
             "rucket_replication_lag_seconds",
-            "Age of the oldest change that another region lacks.",
+            "Age of the oldest change not yet replicated to the peer region.",
             "region",
         )
         self._state = gauge(
             "rucket_replication_state",
-            "1 for the state of replication to another region.",
+            "1 for the current state of replication to the peer region.",
             "region",
             "state",
         )
         self._ahead = gauge(
             "rucket_hlc_ahead_seconds",
-            "Time by which this region's clock is ahead of another region's.",
+            "Seconds by which this region's clock is ahead of the peer region's clock.",
             "region",
         )
         self._waits = counter(
             "rucket_hlc_waits_total",
-            "Times that versions had to wait for another region's clock.",
+            "Number of times that versions had to wait for the peer region's clock to catch up.",
             "region",
         )
 
@@ -75,30 +75,32 @@ class ReplicationMetrics:
     def __init__(self) -> None:
         self.sent = counter(
             "rucket_bucket_replication_sent_total",
-            "Versions and delete markers that a target has taken.",
+            "Versions and delete markers replicated to the target.",
             "target",
         )
         self.sent_bytes = counter(
-            "rucket_bucket_replication_sent_bytes_total", "Bytes of them.", "target"
+            "rucket_bucket_replication_sent_bytes_total",
+            "Bytes replicated to the target.",
+            "target",
         )
         self.failed = counter(
             "rucket_bucket_replication_failed_total",
-            "Versions and changes that a target has refused for good.",
+            "Versions and changes that the target rejected permanently.",
             "target",
         )
         self.away = counter(
             "rucket_bucket_replication_away_total",
-            "Times that a target didn't answer, or had a failure.",
+            "Number of times that the target was unreachable or returned a transient error.",
             "target",
         )
         self.waiting = gauge(
             "rucket_bucket_replication_waiting_records",
-            "Backlog of the log's records that may have changes for a target.",
+            "Log records not yet processed for replication to the target.",
             "target",
         )
         self.lag = gauge(
             "rucket_bucket_replication_lag_seconds",
-            "Age of the oldest change that a target lacks.",
+            "Age of the oldest change not yet replicated to the target.",
             "target",
         )
 

@@ -11,7 +11,7 @@ class UpgradeMetrics:
     def __init__(self) -> None:
         self._is_unfinished = gauge(
             "rucket_upgrade_unfinished",
-            "1 while this release doesn't write its own formats yet, else 0.",
+            "1 until the upgrade is finalized and this release writes its own formats, then 0.",
         )
 
     def see(self, *, is_finished: bool) -> None:

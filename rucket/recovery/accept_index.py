@@ -110,7 +110,7 @@ def _key_of(directory: DataDirectory) -> bytes:
         return directory.read_sealing_key()
     except FileNotFoundError as error:
         raise DataDirectoryError(
-            f"{error}: without its sealing key the index can't be checked; restore that file"
+            f"{error}: the index cannot be checked without the sealing key. Restore that file"
         ) from error
 
 
@@ -122,7 +122,9 @@ def _refuse_damaged_index(directory: DataDirectory, key: bytes, progress: Progre
     damaged = [each for each in report.problems if each.area is Area.INDEX]
     if not check.is_whole or damaged:
         detail = f"{damaged[0].what}: {damaged[0].detail}"
-        raise CorruptionError("the index", f"it can't be accepted: {detail}; see rucket verify")
+        raise CorruptionError(
+            "the index", f"it cannot be accepted: {detail}. Run rucket verify for details"
+        )
 
 
 def _newest_seen(disk: Disk, directories: list[str]) -> tuple[int, int]:
@@ -142,8 +144,8 @@ def _acceptance(disk: Disk, directory: DataDirectory, position: int, seen: int) 
             log_last = extent.last_sequence_number
             if log_last >= position:
                 raise DataDirectoryError(
-                    f"the log holds records up to {log_last}, and the index shows no more than "
-                    f"record {position}: there is nothing to accept. Start the server"
+                    f"the log contains records up to {log_last} and the index has applied only "
+                    f"up to record {position}, so there is nothing to accept. Start the server"
                 )
     count = len(segment_names(disk, directory.log))
     return Acceptance(position, log_last, damage, seen if seen > position else 0, count)

@@ -28,7 +28,7 @@ def offline(data_dir: Path, instead: str) -> Iterator[None]:
         UnknownFormatError: a newer release wrote the directory.
     """
     if not (data_dir / "rucket.json").is_file() and not (data_dir / "wal").is_dir():
-        raise ConfigurationError(f"{data_dir} is no data directory of Rucket")
+        raise ConfigurationError(f"no data directory found at {data_dir}")
     try:
         lock_descriptor = prepare_data_directory(data_dir)
     except DataDirectoryError as error:

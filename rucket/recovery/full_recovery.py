@@ -57,13 +57,13 @@ def check_fully(disk: Disk, directory: DataDirectory, sealing_key: bytes) -> Non
                 problems += _compare(disk, directory, snapshot)
         finally:
             index.close()
-    _logger.info("read %d records of the log and %d rows", log.record_count, row_count)
+    _logger.info("read %d log records and %d index rows", log.record_count, row_count)
     for what, detail in problems:
         _logger.error("%s: %s", what, detail)
     if problems:
         what, detail = problems[0]
         more = f" (and {len(problems) - 1} more)" if len(problems) > 1 else ""
-        raise CorruptionError(what, f"{detail}{more}; rucket verify says what can be done")
+        raise CorruptionError(what, f"{detail}{more}. Run rucket verify for repair instructions")
 
 
 def _compare(disk: Disk, directory: DataDirectory, snapshot: Snapshot) -> list[tuple[str, str]]:
@@ -77,7 +77,7 @@ def _compare(disk: Disk, directory: DataDirectory, snapshot: Snapshot) -> list[t
             entries.extend(e for e in frame.entries if e.sequence_number <= applied)
     recent = RecentOutcomes(snapshot)
     return [
-        ("the index", f"it shows record {applied}, but not record {entry.sequence_number}")
+        ("the index", f"it has applied record {applied}, but not record {entry.sequence_number}")
         for entry in entries
         if entry.sequence_number > applied - _RECORDS_COMPARED_MAX
         and recent.get(decode_command(entry.payload).commit_id) is None

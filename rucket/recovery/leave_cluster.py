@@ -72,7 +72,7 @@ async def _leave(data_dir: Path, *, is_confirmed: bool) -> Leaving:
     disk, clock, random = OsDisk(), SystemClock(), SystemRandom()
     directory = DataDirectory(str(data_dir), disk)
     if not segment_names(disk, directory.journal):
-        raise ConfigurationError(f"{data_dir} isn't that of a node of a cluster")
+        raise ConfigurationError(f"{data_dir} is not the data directory of a cluster node")
     tasks = AsyncioTasks(1)
     storage = Wal(disk, directory.journal, tasks, clock, random)
     commands = CommittedCommands(Wal(disk, directory.log, tasks, clock, random))
@@ -125,7 +125,7 @@ def keep_blobs_alone(data_dir: Path, *, is_confirmed: bool) -> str:
     directory = DataDirectory(str(data_dir), disk)
     with offline(data_dir, "stop it first"):
         if not segment_names(disk, directory.journal):
-            raise ConfigurationError(f"{data_dir} isn't that of a node of a cluster")
+            raise ConfigurationError(f"{data_dir} is not the data directory of a cluster node")
         kept = posixpath.join(directory.root, f"forgotten-{random.token_bytes(4).hex()}")
         if not is_confirmed:
             return kept

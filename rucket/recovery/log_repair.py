@@ -78,7 +78,7 @@ class LogRepairer:
         applied, index_problem = self._applied()
         if self._is_interrupted():
             return LogRepair(
-                [("wal", "a repair was interrupted before the new log was in its place")],
+                [("wal", "a repair was interrupted before the new log was in place")],
                 applied,
                 index_problem,
                 self._salvage_of(self._directory.repaired_log, applied),

@@ -143,8 +143,9 @@ def _choose(
             raise ConfigurationError(f"there is no checkpoint {choice.checkpoint}") from error
         if log is not None and not is_reached(chosen, log) and not choice.accept_loss:
             raise ConfigurationError(
-                f"{choice.checkpoint} shows record {chosen.position}, but the log holds records "
-                f"{log.first_sequence_number} to {log.last_sequence_number}: it doesn't go on there"
+                f"{choice.checkpoint} is at record {chosen.position}, but the log contains "
+                f"records {log.first_sequence_number} to {log.last_sequence_number} and does not "
+                "continue from that checkpoint"
             )
         verify_checkpoint(disk, chosen.path)
         return chosen
@@ -167,8 +168,8 @@ def _choose(
         )
         raise CorruptionError(
             directory.log,
-            f"{begin}, and no checkpoint shows what came before: restore the data directory from a "
-            "backup",
+            f"{begin}, and no checkpoint covers the earlier records: restore the data directory "
+            "from a backup",
         )
     return None
 
@@ -187,15 +188,15 @@ def _refuse_loss(
     )
     if max(known, old_position or 0) > position:
         shown = (
-            f"the index shows record {old_position}"
+            f"the index has applied record {old_position}"
             if (old_position or 0) >= known
-            else (f"a checkpoint shows record {known}")
+            else (f"a checkpoint is at record {known}")
         )
         raise CorruptionError(
             "the log",
-            f"it can be read up to record {position} only, but {shown}: what is built from it "
-            "would lose acknowledged records. rucket repair accept-index keeps what the index "
-            "shows; --accept-loss gives the records up",
+            f"it is readable only up to record {position}, but {shown}, so a rebuild would lose "
+            "acknowledged records. Run rucket repair accept-index to keep the current index, or "
+            "pass --accept-loss to discard the records",
         )
 
 

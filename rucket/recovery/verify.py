@@ -92,8 +92,8 @@ def _verify(data_dir: Path, sealing_key: bytes | None, progress: Progress) -> Ve
     }
     if log.tail_size_bytes:
         report.notes.append(
-            f"{log.tail_size_bytes} bytes at the log's end belong to a batch that a crash cut off; "
-            "the next start drops it: it was never acknowledged"
+            f"the last {log.tail_size_bytes} bytes of the log belong to a batch that a crash cut "
+            "off. The batch was never acknowledged, and the next start discards it"
         )
     checkpoints = check_checkpoints(disk, directory.checkpoints, report, progress)
     is_rebuildable = can_be_rebuilt(log, checkpoints)
@@ -122,7 +122,8 @@ def _open_devices(directory: DataDirectory, disk: Disk, report: VerifyReport) ->
     for known in all_known:
         if known.is_forgotten:
             report.notes.append(
-                f"device {known.number} ({known.path}) is forgotten: what was only there is lost"
+                f"device {known.number} ({known.path}) is forgotten: data that was stored only "
+                "on that device is lost"
             )
         if known.use is DeviceUse.REMOVED:
             continue
@@ -134,7 +135,9 @@ def _open_devices(directory: DataDirectory, disk: Disk, report: VerifyReport) ->
                 report.add(Area.DIRECTORY, f"device {known.number}", f"it is lost: {error}")
             continue
         if (identity.number, identity.device_id) != (known.number, known.device_id):
-            report.add(Area.DIRECTORY, f"device {known.number}", f"{path} is another one's")
+            report.add(
+                Area.DIRECTORY, f"device {known.number}", f"{path} belongs to another device"
+            )
     return open_node_devices(directory)
 
 
@@ -209,7 +212,7 @@ def _check_master_keys(register: KeyRegister, index: IndexCheck, report: VerifyR
         f"under_{key_id}": index.key_ids[key_id] for key_id in sorted(listed | set(index.key_ids))
     }
     for key_id in sorted(set(index.key_ids) - listed):
-        detail = f"objects are encrypted under master key {key_id}, which it doesn't list"
+        detail = f"objects are encrypted under master key {key_id}, which the file does not list"
         report.add(Area.DIRECTORY, "keys/encryption.json", detail)
 
 
@@ -222,25 +225,27 @@ def _note_quarantine(directory: Path, report: VerifyReport) -> None:
 
 _REPAIRS: Final = {
     Area.LOG: (
-        "Log: acknowledged records can't be read. If the index is whole, rucket repair "
-        "accept-index begins a new log behind what it shows, and nothing of that is lost; else "
-        "rucket repair log says what can be kept, and a backup may hold more."
+        "Log: acknowledged records cannot be read. If the index is intact, run rucket repair "
+        "accept-index to start a new log without losing anything in the index. Otherwise, run "
+        "rucket repair log to see which records can be kept. A backup may contain more."
     ),
     Area.CHECKPOINTS: (
-        "Checkpoints: start the server; it makes new ones and puts damaged ones aside."
+        "Checkpoints: start the server. It creates new checkpoints and sets damaged checkpoints "
+        "aside."
     ),
     Area.BLOBS: (
-        "Blobs: this node has no other copy; upload the objects again, or restore their files from "
-        "a backup. rucket inspect blob shows which blocks are still good."
+        "Blobs: this node has no other replica: upload the objects again, or restore their "
+        "files from a backup. rucket inspect blob shows which blocks are intact."
     ),
     Area.SEGMENTS: (
-        "Segments: the server builds maps of moved blobs again from the segments, soon after its "
-        "start; until then those blobs can't be read. Damaged blobs are listed on their own."
+        "Segments: the server rebuilds the maps of moved blobs soon after it starts. Those "
+        "blobs cannot be read until then. Damaged blobs are listed separately."
     ),
     Area.DIRECTORY: (
-        "Directory: restore the file from a backup. Without its sealing key, access keys made by "
-        "the admin API have to be made again. keys/encryption.json can be removed: a start then "
-        "asks for no master key, and lists the configured one."
+        "Directory: restore the file from a backup. If the sealing key is lost, you must "
+        "re-create the access keys that were created through the admin API. You can delete "
+        "keys/encryption.json: the next start then requires no particular master key and "
+        "registers the configured key."
     ),
 }
 
@@ -249,10 +254,10 @@ def _say_repairs(report: VerifyReport, *, is_rebuildable: bool) -> None:
     areas = {problem.area for problem in report.problems}
     if Area.INDEX in areas:
         report.repairs.append(
-            f"Index: rucket rebuild-index -d {report.data_dir} builds it again, with all there was."
+            f"Index: run rucket rebuild-index -d {report.data_dir} to rebuild it without data loss."
             if is_rebuildable
-            else "Index: log and checkpoints aren't enough to build it again; restore the data "
-            "directory from a backup."
+            else "Index: the log and checkpoints are not sufficient to rebuild it. Restore the "
+            "data directory from a backup."
         )
     report.repairs += [repair for area, repair in _REPAIRS.items() if area in areas]
 
@@ -306,11 +311,11 @@ def check_segments(
         )
         if named:
             what = f"map of segment {segment_id.hex()}"
-            report.add(Area.SEGMENTS, what, f"it doesn't say where {named} blobs are")
+            report.add(Area.SEGMENTS, what, f"it lacks the locations of {named} blobs")
     if check.unreadable_count:
         report.notes.append(
-            f"{check.unreadable_count} records of segments can't be read; a crash may have left "
-            "them, and those that objects need are listed as problems"
+            f"{check.unreadable_count} segment records cannot be read, possibly because of a "
+            "crash. Any that objects need are listed as problems"
         )
     seen = report.figures.setdefault("segments", {})  # totals from previous devices
     for name, figure in (
@@ -338,11 +343,13 @@ def check_blobs(blobs: Blobs, index: IndexCheck, report: VerifyReport, progress:
     report.figures["blobs"] = figures
     if index.has_only_share:
         report.notes.append(
-            f"the cluster has {index.cluster_node_count} nodes, and this one only its share of the "
-            "blobs: what isn't here was not looked at"
+            f"the cluster has {index.cluster_node_count} nodes, and this node stores only its "
+            "share of the blobs: blobs on other nodes were not checked"
         )
     if orphans and index.is_whole:
-        report.notes.append(f"{orphans} blobs belong to no object; the server will remove them")
+        report.notes.append(
+            f"{orphans} blobs belong to no object and will be removed by the server"
+        )
 
 
 def _check_blob(blobs: Blobs, blob_id: BlobId, index: IndexCheck, report: VerifyReport) -> int:
@@ -363,7 +370,7 @@ def _check_blob(blobs: Blobs, blob_id: BlobId, index: IndexCheck, report: Verify
         return 0
     needed = index.needed_size_bytes.get(blob_id, 0)
     if size_bytes < needed and coding_of(blob_id) is None:
-        report.add(Area.BLOBS, what, f"it has {size_bytes} bytes, an object needs {needed}")
+        report.add(Area.BLOBS, what, f"it has {size_bytes} bytes, but an object needs {needed}")
     return size_bytes
 
 
@@ -374,4 +381,6 @@ def _stored_ids(blobs: Blobs, report: VerifyReport) -> Iterator[BlobId]:
             yield from (blob_id for blob_id, _ in found)
             after = found[-1][0]
     except FileNotFoundError as error:
-        report.notes.append(f"a directory of blobs is missing; the server makes it again: {error}")
+        report.notes.append(
+            f"a blob directory is missing, and the server will re-create it: {error}"
+        )

@@ -181,12 +181,12 @@ class IndexCheck:
             ):
                 there = self._counts[bucket_id, what]
                 if there != counted:
-                    detail = f"{counted} {what} are counted, {there} are there"
+                    detail = f"the counter has {counted} {what}, but the index contains {there}"
                     self._report.add(Area.INDEX, f"the counters of bucket {bucket_id}", detail)
         for blob_id in sorted(self.references.keys() | self.reference_rows.keys()):
             named, counted = self.references[blob_id], self.reference_rows.get(blob_id, 0)
             if named != counted:
-                detail = f"{counted} references are counted, {named} rows name it"
+                detail = f"its reference count is {counted}, but {named} rows reference it"
                 self._report.add(Area.INDEX, f"blob {blob_id.hex()}", detail)
 
 
@@ -201,12 +201,14 @@ def check_position(index: SqliteIndexReader, log: LogCheck, report: VerifyReport
     last = log.last_sequence_number
     if position > last:
         detail = (
-            f"it can be read up to record {last}, but the index shows record {position}, which was "
-            "acknowledged: a server that starts on this would lose what is between"
+            f"it is readable only up to record {last}, but the index has applied the "
+            f"acknowledged record {position}. Starting a server would lose the records in between"
         )
         report.add(Area.LOG, "the log", detail)
     elif position + 1 < log.first_sequence_number:
-        detail = f"it shows record {position}, but the log begins with {log.first_sequence_number}"
+        detail = (
+            f"it has applied record {position}, but the log begins with {log.first_sequence_number}"
+        )
         report.add(Area.INDEX, "the index", detail)
     elif position < last:
         report.notes.append(f"the next start will replay {last - position} records of the log")

@@ -122,9 +122,11 @@ class AsyncioTasks:
         if threads is None:
             threads = self._devices[device] = WorkerThreads(self._loop, self._thread_count)
         if threads.silence_s >= self._device_patience_s:
-            raise DeviceHangsError(f"device {device} hangs: nothing it was asked is answered")
+            raise DeviceHangsError(f"device {device} hangs: no I/O request is completing")
         if threads.waiting_count >= self._waiting_count_max:
-            raise OverloadedError(f"{threads.waiting_count} calls wait for device {device}")
+            raise OverloadedError(
+                f"device {device} is overloaded: {threads.waiting_count} requests are queued"
+            )
         return threads
 
     async def answer_of(self, device: int, awaitable: Awaitable[T]) -> T:
@@ -133,12 +135,10 @@ class AsyncioTasks:
             return await self.within(self._device_patience_s, awaitable)
         except TimeoutError as error:
             if self.silence_s(device) >= self._device_patience_s:
-                refusal = DeviceHangsError(
-                    f"device {device} hangs: nothing it was asked is answered"
-                )
+                refusal = DeviceHangsError(f"device {device} hangs: no I/O request is completing")
                 self._devices[device].refuse_waiting(refusal)
             raise DeviceUnavailableError(
-                f"device {device} hasn't answered for {self._device_patience_s:g} s"
+                f"device {device} has not responded for {self._device_patience_s:g} s"
             ) from error
 
     def silence_s(self, device: int) -> float:
@@ -165,11 +165,11 @@ def _end_process_of_failed(task: asyncio.Task[Any]) -> None:
     if task.cancelled():
         if task.cancelling():
             return
-        error = asyncio.CancelledError("what it awaited was cancelled")
+        error = asyncio.CancelledError("the operation that the task awaited was cancelled")
     elif (error := task.exception()) is None:
         return
     _logger.critical(
-        "the process ends: it can't do without its task %s, which failed",
+        "the process is exiting because its essential task %s failed",
         task.get_name(),
         exc_info=error,
     )

@@ -396,7 +396,7 @@ class _S3Application:
         authenticated = authenticate(self._gateway, signed, exchange.received_ms)
         exchange.access_key_id = authenticated.access_key_id
         if not authenticated.requester.is_root:
-            raise AccessDenied("The admin API is for the root user.")
+            raise AccessDenied("Only the root user can use the admin API.")
         body = self._body(exchange, headers, authenticated.context, checksum_covers_body=True)
         document = await read_small(body, admin.BODY_SIZE_BYTES_MAX)
         return await self._admin.answer(exchange.scope, document)

@@ -94,7 +94,7 @@ def test_the_server_accepts_the_settings(values, render, tmp_path) -> None:
         check=False,
     )
 
-    assert "the settings are right" in done.stdout, done.stderr
+    assert "the settings are valid" in done.stdout, done.stderr
 
 
 @pytest.mark.parametrize("values", [SINGLE, CLUSTER, ALL])

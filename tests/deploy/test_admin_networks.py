@@ -28,7 +28,7 @@ def test_the_endpoint_lets_no_stranger_reach_the_admin_api(project: Project) -> 
             answer = connection.getresponse()
             return f"{answer.status} {answer.read().decode()}"
 
-    assert f"doesn't answer {STRANGER}" in get(STRANGER, "/_admin/v1/users")
-    assert "is for the root user" in get(LOOPBACK, "/_admin/v1/users")
+    assert f"does not accept requests from {STRANGER}" in get(STRANGER, "/_admin/v1/users")
+    assert "Only the root user can use" in get(LOOPBACK, "/_admin/v1/users")
     assert get(STRANGER, "/minio/health/live").startswith("200")
     assert "is up already" in project.run("up").out

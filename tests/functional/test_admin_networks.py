@@ -25,10 +25,10 @@ def test_other_networks_get_s3_and_no_admin_api(tmp_path):
         with RawClient(server.endpoint, server.region, ROOT) as raw:
             answer = raw.request("GET", "/_admin/v1/users")
         assert answer.status == 403
-        assert b"doesn't answer 127.0.0.1" in answer.body
+        assert b"does not accept requests from 127.0.0.1" in answer.body
         for path in ("/_cluster/status", "/_geo/status"):
             assert "server.admin_networks" in _refusal(server, "127.0.9.1", path)
-        assert "for the root user" in _refusal(server, "127.0.8.1", "/_admin/v1/users")
+        assert "Only the root user can use" in _refusal(server, "127.0.8.1", "/_admin/v1/users")
         assert client_of(server).list_buckets()["Buckets"] == []
 
 
@@ -52,4 +52,4 @@ def test_a_wrong_network_is_named_at_the_start(tmp_path):
     assert ran.returncode != 0
     said = " ".join(ran.stderr.split())
     assert "admin_networks" in said
-    assert "write a network as 10.0.0.0/8" in said
+    assert "Use a network such as 10.0.0.0/8" in said

@@ -378,7 +378,7 @@ def test_what_a_target_refuses_is_offered_again_when_asked(servers):
     assert "NoSuchBucket" in _admin(servers[0], "status", "refused")
 
     _make(right, "missing")
-    assert _admin(servers[0], "retry", "refused") == "asked for: right\n"
+    assert _admin(servers[0], "retry", "refused") == "retry requested for: right\n"
 
     _wait(lambda: _status(left, "refused", "missing"), "COMPLETED")
     assert right.get_object(Bucket="missing", Key="missing")["Body"].read() == b"data"

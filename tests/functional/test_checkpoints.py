@@ -117,7 +117,7 @@ def test_an_emptied_log_never_leads_to_an_empty_store(tmp_path: Path) -> None:
         (server.data_dir / "index").rename(tmp_path / "index")
         ran = run_rucket(*serve)
         assert ran.returncode != 0
-        assert "there is data" in ran.stderr
+        assert "the node has data" in ran.stderr
         for path in (server.data_dir / "index").iterdir():
             path.unlink()
         (server.data_dir / "index").rmdir()

@@ -266,7 +266,7 @@ def test_backups_go_into_a_bucket_with_object_lock(cluster: Cluster, tmp_path: P
         for _ in range(2):
             _client(single).put_object(Bucket="data", Key="key", Body=os.urandom(300_000))
             output = _rucket(single, "backup", "s3://vault", "--keep", "1")
-            assert "can't be removed" not in output
+            assert "cannot delete older backups" not in output
         assert "removed backup" in output
         assert "nothing is damaged" in _rucket(single, "verify", "s3://vault")
         wrong = {"RUCKET__BACKUP__REGION": "eu-west-3"}

@@ -104,10 +104,10 @@ def test_three_servers_find_each_other_and_one_again_that_has_moved(
         servers["three"].start(ready_timeout_s=PATIENCE_S)
         for name in ("one", "two"):
             _await(
-                lambda name=name: "a node has another address" in servers[name].log_tail(200),
+                lambda name=name: "a node's address has changed" in servers[name].log_tail(200),
                 "it sees",
             )
-        warning = "finds nodes that don't belong to the cluster"
+        warning = "ignoring discovered nodes that do not belong to the cluster"
         _await(lambda: warning in servers["three"].log_tail(200), "it warns of the fourth node")
 
         # Without it there is no majority now, for metadata or bytes.
@@ -141,8 +141,8 @@ def test_a_server_gives_up_where_nobody_is_announced(dns: DnsServer, tmp_path: P
     code, said = _refusal(dns, tmp_path, "--discover", f"dns:{SERVICE}")
 
     assert code == 1
-    assert "has to find 3 nodes and has found 0 (none) within 1 s" in said
-    assert f"DNS has no SRV records of {SERVICE}" in said
+    assert "expected 3 nodes but found 0 (none) within 1 s" in said
+    assert f"DNS has no SRV records for {SERVICE}" in said
     assert not (tmp_path / "data" / "state" / "members.json").exists()
 
 
@@ -162,7 +162,7 @@ def test_wrong_flags_are_told_before_anybody_is_asked(dns: DnsServer, tmp_path: 
     """By the names of the settings."""
     code, said = _refusal(dns, tmp_path, "--discover", "store.test")
     assert code == 2
-    assert "cluster.discover: 'store.test' is no source of nodes" in said
+    assert "cluster.discover: 'store.test' is not a discovery source" in said
 
     code, said = _refusal(dns, tmp_path, "--discover", f"dns:{SERVICE}", "--expect-nodes", "2")
     assert code == 2

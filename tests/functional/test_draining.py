@@ -151,5 +151,5 @@ def _drain_under_load(root: Path, workers: list[_Worker], drained: Path, other: 
             for future in running:
                 future.result()
         assert _blob_files(drained) == []
-        assert "is empty: take it out of storage.devices" in server.log_tail(1000)
+        assert "is empty: remove it from storage.devices" in server.log_tail(1000)
         _check_all(server, workers)

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 OPERATOR, STRANGER = "127.0.8.1", "127.0.9.1"
 _ADMIN = "/_admin/v1/users"
-_PASSED = b"The admin API is for the root user"
+_PASSED = b"Only the root user can use the admin API"
 """What a request without a key is told once its address is accepted."""
 
 
@@ -96,7 +96,7 @@ def test_the_admin_api_answers_given_networks_only(fronted: Fronted) -> None:
     status, said = fronted.get(STRANGER, _ADMIN)
 
     assert status == 403
-    assert f"doesn't answer {STRANGER}".encode() in said
+    assert f"does not accept requests from {STRANGER}".encode() in said
     assert _PASSED in fronted.get(OPERATOR, _ADMIN)[1]
     assert _PASSED in fronted.get(LOOPBACK, _ADMIN, fronted.server.address[1])[1]
 

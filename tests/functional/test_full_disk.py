@@ -126,7 +126,7 @@ def test_a_full_device_refuses_writes_and_serves_reads(tmp_path: Path, size_byte
             assert refusal is not None
             status = refusal.response["ResponseMetadata"]["HTTPStatusCode"]
             assert (status, refusal.response["Error"]["Code"]) == (503, "ServiceUnavailable")
-            assert "There is no room left" in refusal.response["Error"]["Message"]
+            assert "There is not enough free space" in refusal.response["Error"]["Message"]
             _check_all(client, keys[-50:], size_bytes)
             assert len(client.list_objects_v2(Bucket="bucket")["Contents"]) == min(1000, len(keys))
             assert server.pids("node") == node

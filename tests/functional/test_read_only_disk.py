@@ -70,7 +70,7 @@ def test_a_disk_that_becomes_read_only_refuses_writes_and_serves_reads(tmp_path:
         server.wait_live()
         _check_reads(client)
         assert "rucket_objects_total 3.0" in server.metrics()
-        assert "ends by a defect" not in server.log_path.read_text()
+        assert "an unexpected error" not in server.log_path.read_text()
         server.kill()
         disk.repair()
         server.start()

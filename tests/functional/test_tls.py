@@ -192,12 +192,12 @@ def test_a_renewed_certificate_is_shown_without_a_restart(tmp_path: Path) -> Non
             _ask_for_health(connected)
 
             files["cert.pem"].write_text(after[: len(after) // 2])
-            _wait_for_log(server, "the certificate from before stays in use", process_count=2)
+            _wait_for_log(server, "the previous certificate stays in use", process_count=2)
             assert {_shown(server) for _ in range(8)} == {before}
 
             files["cert.pem"].write_text(after)
             files["key.pem"].write_text((renewed / "key.pem").read_text())
-            _wait_for_log(server, "the certificate was read again", process_count=2)
+            _wait_for_log(server, "reloaded the certificate", process_count=2)
             assert {_shown(server) for _ in range(8)} == {after}
 
             _ask_for_health(connected)
@@ -222,7 +222,7 @@ def test_a_gateway_that_starts_during_a_renewal_waits_for_it(tmp_path, is_mended
 
         os.kill(server.pids("gateway")[0], signal.SIGKILL)
 
-        _wait_for_log(server, "the gateway waits for a usable certificate", process_count=1)
+        _wait_for_log(server, "the gateway is waiting for a usable certificate", process_count=1)
         assert {_shown(server) for _ in range(8)} == {whole}
         if is_mended:
             certificate.write_text(whole)

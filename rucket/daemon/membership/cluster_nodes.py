@@ -111,7 +111,7 @@ async def follow_nodes(
         try:
             update(read_cluster(index, cluster, voters()))
         except OperatingError as error:
-            _logger.warning("the nodes of the cluster can't be read: %s", error)
+            _logger.warning("cannot read the cluster's node list: %s", error)
         await tasks.sleep(LOOK_S)
 
 
@@ -160,7 +160,7 @@ async def describe_itself(
                 await gateway.commits.commit(msgspec.structs.replace(change, commit_id=commit_id))
         except OperatingError as error:
             _logger.debug(
-                "this node's address and settings can't be announced to the cluster now: %s", error
+                "cannot announce this node's address and settings to the cluster now: %s", error
             )
         await gateway.tasks.sleep(LOOK_S)
 
@@ -201,7 +201,7 @@ async def _is_needed(gateway: Gateway, index: IndexReader) -> bool:
 def _warn_of_unknown(names: Collection[str]) -> None:
     for name in sorted(names):
         _logger.warning(
-            "cluster.peers names %s, a node that has never joined the cluster: start it, or "
+            "cluster.peers lists %s, but that node has never joined the cluster: start it, or "
             "correct the name",
             name,
         )
@@ -216,7 +216,8 @@ def _change(
         return None
     if is_free:
         _logger.warning(
-            "this node has left the cluster, and its data is on other nodes: stop it for good"
+            "this node has left the cluster and its data is on other nodes: you can now shut it "
+            "down permanently"
         )
         return ChangeClusterNode(b"", known.name, state=NodeState.GONE)
     described = known.address, known.location, known.weight

@@ -82,7 +82,9 @@ class FoundCluster(ClusterSettings):
             found = cls(**{**dict(asked), **said})
         except ValidationError as error:
             why = "; ".join(details["msg"] for details in error.errors(include_url=False))
-            raise ConfigurationError(f"what cluster.discover found is no cluster: {why}") from None
+            raise ConfigurationError(
+                f"the nodes found by cluster.discover are not a valid cluster: {why}"
+            ) from None
         found._register, found._last, found._asked = register, members, asked
         return found
 
@@ -136,7 +138,7 @@ def with_members(settings: Settings, clock: Clock, sleep: Callable[[float], None
         is_first_start = not register.read()
     except CorruptionError as error:
         raise DataDirectoryError(
-            f"{error}; once that file is removed, the nodes are looked for as at the first start"
+            f"{error}. Remove that file to discover the nodes again, as on the first start"
         ) from error
     if is_first_start:
         members = await_members(finder, asked.expect_nodes, asked.discover_timeout_s, clock, sleep)
@@ -149,7 +151,7 @@ def with_members(settings: Settings, clock: Clock, sleep: Callable[[float], None
             )
     cluster = FoundCluster.of(asked, members, register)
     _log.info(
-        "this node knows its cluster",
+        "discovered the cluster's nodes",
         node=cluster.node_id,
         members={name: str(address) for name, address in members.items()},
     )
@@ -216,12 +218,15 @@ def await_members(
         if clock.monotonic_s() >= deadline_s:
             found = f"found {len(members)} ({', '.join(members) or 'none'})"
             if len(members) > expected:
-                why = "remove the announcements of other nodes, or raise cluster.expect_nodes"
+                why = (
+                    "remove the extra nodes from the discovery source, or raise "
+                    "cluster.expect_nodes"
+                )
             else:
-                why = "; ".join(troubles) or "start the others; their logs say what they see"
+                why = "; ".join(troubles) or "start the missing nodes and check their logs"
             raise OperatingError(
-                f"cluster.discover has to find {expected} nodes and has {found} within "
-                f"{timeout_s:g} s: {why}"
+                f"cluster.discover expected {expected} nodes but {found} within {timeout_s:g} s: "
+                f"{why}"
             )
         sleep(LOOK_S)
 
@@ -251,8 +256,7 @@ class MemberWatch:
         strangers = sorted(found.keys() - known.keys() - set(added))
         if strangers and strangers != self._strangers:
             _log.warning(
-                "cluster.discover finds nodes that don't belong to the cluster, and they are "
-                "ignored",
+                "ignoring discovered nodes that do not belong to the cluster",
                 others=strangers,
                 members=sorted(known),
                 missing=sorted(known.keys() - found.keys()),
@@ -264,7 +268,7 @@ class MemberWatch:
         for name, address in moved.items():
             if name in known:
                 _log.warning(
-                    "a node has another address",
+                    "a node's address has changed",
                     member=name,
                     before=str(known[name]),
                     address=str(address),
@@ -284,7 +288,7 @@ async def follow_members(tasks: Tasks, watch: MemberWatch, index: IndexReader) -
             added = [node.name for node in nodes if node.state is not NodeState.GONE]
             await tasks.run_blocking(watch.look, added)
         except OperatingError as error:
-            _log.warning("the addresses of nodes can't be looked up now", reason=str(error))
+            _log.warning("cannot look up the addresses of the nodes", reason=str(error))
         await tasks.sleep(LOOK_AGAIN_S)
 
 
@@ -317,8 +321,8 @@ def _own_name(node_id: str, members: Members) -> str:
         if name in members:
             return name
     raise ConfigurationError(
-        f"this server is {node_id or host_name!r}, which is none of the nodes that were found: "
-        f"{', '.join(members)}; set cluster.node_id (--node-id) to its name among them"
+        f"this server's name, {node_id or host_name!r}, is not among the discovered nodes "
+        f"({', '.join(members)}): set cluster.node_id (--node-id) to the correct name"
     )
 
 

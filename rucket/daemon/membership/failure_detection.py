@@ -101,7 +101,9 @@ async def _watch(
         return
     commit_id = new_commit_id(gateway)
     await gateway.commits.commit(ChangeClusterNode(commit_id, change.name, is_out=change.is_out))
-    what = "is out, and other nodes make its replicas" if change.is_out else "counts again"
+    what = (
+        "is out, and other nodes are rebuilding its replicas" if change.is_out else "counts again"
+    )
     _logger.warning("node %s %s, because %s", change.name, what, change.why)
 
 

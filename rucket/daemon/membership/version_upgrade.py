@@ -75,18 +75,18 @@ async def raise_with_others(
                 commit_id = random.token_bytes(ID_SIZE_BYTES)
                 await store.commit(RaiseClusterVersion(commit_id, node.version))
             except OperatingError as error:
-                _logger.debug("the cluster version can't be raised now: %s", error)
+                _logger.debug("cannot raise the cluster version now: %s", error)
             else:
                 _logger.info(
-                    "all nodes run a release that knows cluster version %d: the cluster "
-                    "uses it from now on",
+                    "all nodes support cluster version %d, which is now active",
                     node.version,
                 )
         elif older != told:
             told = older
             _logger.info(
-                "the cluster version stays %d until these nodes run this release, too, or, with "
-                "storage.finish_upgrades set to manual, until rucket cluster finish-upgrade: %s",
+                "the cluster version stays %d until these nodes are upgraded (or, if "
+                "storage.finish_upgrades is manual, until you run rucket cluster "
+                "finish-upgrade): %s",
                 current,
                 ", ".join(sorted(older)),
             )

@@ -40,7 +40,9 @@ class BucketLogs:
         try:
             lines = self._log.lines(reports)
         except OperatingError as error:
-            _logger.warning("%d requests are in no bucket's access log: %s", len(reports), error)
+            _logger.warning(
+                "%d requests could not be written to bucket access logs: %s", len(reports), error
+            )
             return
         if not lines:
             return
@@ -57,7 +59,7 @@ class BucketLogs:
             if not lines:
                 self._writer.finish_if_due()
             elif not self._writer.write(lines):
-                self._note_dropped(lines, "too much waits for being delivered")
+                self._note_dropped(lines, "the backlog of undelivered lines is full")
             else:
                 self._is_failing = False
         except OperatingError as error:
@@ -72,4 +74,4 @@ class BucketLogs:
         self._metrics.dropped(len(lines))
         if not self._is_failing:
             self._is_failing = True
-            _logger.warning("lines of buckets' access logs are dropped: %s", reason)
+            _logger.warning("dropping bucket access log lines: %s", reason)

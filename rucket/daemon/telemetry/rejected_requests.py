@@ -25,8 +25,8 @@ _REASONS: Final = {
     "SignatureDoesNotMatch": "the client's secret key is wrong, or a proxy changes its requests",
     "InvalidAccessKeyId": "no user has this access key",
     "RequestTimeTooSkewed": "the clocks of client and server are more than 15 minutes apart",
-    "ExpiredToken": "the session has ended",
-    "InvalidToken": "the session token isn't valid",
+    "ExpiredToken": "the session has expired",
+    "InvalidToken": "the session token is not valid",
 }
 _CREDENTIAL: Final = re.compile(r"Credential=([^/,\s]+)|^AWS ([^:\s]+):")
 _CREDENTIAL_IN_URL: Final = re.compile(r"[?&](?:X-Amz-Credential|AWSAccessKeyId)=([^&/%]+)")
@@ -65,7 +65,10 @@ class RefusedRequests:
             self._counted_from_s, self._line_count = now_s, 0
         self._line_count += 1
         if self._line_count == LINES_MAX:
-            _logger.warning("%d lines on refused requests within a minute: no more now", LINES_MAX)
+            _logger.warning(
+                "logged %d refused requests within a minute: suppressing further lines for now",
+                LINES_MAX,
+            )
         if self._line_count >= LINES_MAX:
             return
         _logger.warning(

@@ -74,9 +74,9 @@ class SpanDelivery:
     def _note(self, trouble: str) -> None:
         """Logs when the collector starts rejecting spans and when it recovers."""
         if trouble and not self._trouble:
-            _logger.warning("tracing: %s takes no spans: %s", self._collector.host, trouble)
+            _logger.warning("tracing: %s is not accepting spans: %s", self._collector.host, trouble)
         elif self._trouble and not trouble:
-            _logger.warning("tracing: %s takes spans again", self._collector.host)
+            _logger.warning("tracing: %s is accepting spans again", self._collector.host)
         self._trouble = trouble
 
 

@@ -210,15 +210,16 @@ class NodeParts:
         checkpoints = list_checkpoints(self.disk, self.directory.checkpoints)
         if applied or checkpoints or self.blobs.list_ids(None, 1):
             repair = (
-                "rucket repair accept-index begins a new log behind what the index shows"
+                "run rucket repair accept-index to start a new log after the last record in the "
+                "index"
                 if applied
-                else "restore a backup, or see rucket rebuild-index --help"
+                else "restore a backup or see rucket rebuild-index --help"
             )
             raise CorruptionError(
                 "the log",
-                f"{self.directory.log} has no segment, but there is data: the index shows record "
-                f"{applied}. Nothing was changed. If segments were moved, put them back; otherwise "
-                f"{repair}",
+                f"{self.directory.log} has no segment, but the node has data (the index is at "
+                f"record {applied}). Nothing was changed. If the segments were moved, put them "
+                f"back. Otherwise, {repair}",
             )
 
     def _known_durable(self) -> int:

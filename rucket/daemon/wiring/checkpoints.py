@@ -66,7 +66,7 @@ class CheckpointPace:
         is_late = _file_size_bytes(self._wal_path) > INDEX_WAL_BYTES_MAX
         waiting_s = 0.0 if is_late else pause_s(size_bytes, self._bytes_per_s_max, self._throttle)
         if self._ended.wait(waiting_s):
-            raise CheckpointEndedError("the process ends")
+            raise CheckpointEndedError("the process is stopping")
 
 
 def build_checkpoints(

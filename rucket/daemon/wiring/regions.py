@@ -47,7 +47,7 @@ _BURST_S: Final = 0.25
 def identity_of_region(settings: Settings) -> MemberIdentity:
     """Returns the TLS identity that this region presents to other regions."""
     secret = settings.geo.secret
-    assert secret is not None, "regions have one"
+    assert secret is not None, "a replicating region has a secret"
     return MemberIdentity(
         settings.server.region,
         secret.get_secret_value(),

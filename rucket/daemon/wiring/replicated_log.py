@@ -38,7 +38,7 @@ WHEN_TOLD = SyncStrategy(SyncMode.NEVER)
 
 def identity_of(cluster: ClusterSettings, clock: Clock) -> MemberIdentity:
     """Returns the TLS identity that this node presents to its peers."""
-    assert cluster.secret is not None, "members have one"
+    assert cluster.secret is not None, "a cluster node has a secret"
     keys = [key.get_secret_value() for key in cluster.peer_keys]
     return MemberIdentity(cluster.node_id, cluster.secret.get_secret_value(), clock, peer_keys=keys)
 

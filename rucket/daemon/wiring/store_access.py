@@ -34,13 +34,13 @@ async def access_store(settings: Settings) -> AsyncIterator[tuple[Settings, Gate
     data_dir = settings.storage.data_dir
     if not is_in_use(data_dir):
         raise ConfigurationError(
-            f"no server runs on {data_dir}: start it, or name its settings with -c"
+            f"no server is running on {data_dir}: start it, or pass its configuration file with -c"
         )
     owner_id = (data_dir / LOCK_NAME).stat().st_uid
     if os.geteuid() != owner_id:
         raise ConfigurationError(
-            f"the server on {data_dir} couldn't remove what this user writes: run this as its own "
-            f"user (sudo -u '#{owner_id}')"
+            f"the server on {data_dir} could not delete files written by this user: run the "
+            f"command as the server's user (sudo -u '#{owner_id}')"
         )
     settings = with_members(settings.with_encryption_keys(), SystemClock(), time.sleep)
     parts = build_maintenance(settings, None, _THREAD_COUNT)

@@ -47,7 +47,9 @@ PARTIAL_PIECE_S: Final = 0.2
 TLS_HANDSHAKE: Final = 0x16
 """The first byte that a TLS client sends (RFC 8446 §5.1). No HTTP request starts with it."""
 
-_TLS_TO_HTTP = "This port speaks plain HTTP, and the client TLS: use http://, or configure TLS."
+_TLS_TO_HTTP = (
+    "This port serves plain HTTP, but the client sent TLS: use http://, or configure TLS."
+)
 _READ_BYTES = 64 * 1024
 _BLANK, _DELETE = 0x20, 0x7F
 _HEAD_END = b"\r\n\r\n"
@@ -251,7 +253,7 @@ class Connection(asyncio.BufferedProtocol):
         except Exception as error:
             has_left = isinstance(error, ClientGoneError)
             if not has_left and not (self._is_gone and isinstance(error, ConnectionError)):
-                _logger.exception("a connection ends by a defect")
+                _logger.exception("closing a connection after an unexpected error")
             self._transport.abort()
         except asyncio.CancelledError:
             self._transport.abort()
@@ -289,16 +291,18 @@ class Connection(asyncio.BufferedProtocol):
         size_bytes = len(pending) if end < 0 else end + len(_HEAD_END)
         if size_bytes > self._owner.limits.head_size_bytes_max:
             raise RefusedHeadError(
-                HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE, "The head of the request is too large."
+                HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE, "The request headers are too large."
             )
         if end < 0:
             if pending[0] == TLS_HANDSHAKE:
                 self._owner.misunderstood(_TLS_TO_HTTP, self._client[0] if self._client else "")
                 raise RefusedHeadError(HTTPStatus.BAD_REQUEST, _TLS_TO_HTTP)
             if not _BLANK < pending[0] < _DELETE and pending != b"\r":
-                raise RefusedHeadError(HTTPStatus.BAD_REQUEST, "This isn't HTTP.")
+                raise RefusedHeadError(HTTPStatus.BAD_REQUEST, "The request is not valid HTTP.")
             if pending.find(b"\n\n", max(0, self._searched_bytes - 1)) >= 0:
-                raise RefusedHeadError(HTTPStatus.BAD_REQUEST, "The lines of a head end in CR LF.")
+                raise RefusedHeadError(
+                    HTTPStatus.BAD_REQUEST, "Request header lines must end in CR LF."
+                )
             self._searched_bytes = size_bytes
             return None
         self._searched_bytes = 0
@@ -317,8 +321,8 @@ class Connection(asyncio.BufferedProtocol):
         await self._owner.application(self._scope(head), self._receive, self._send)
         if not response.is_complete:
             if self._is_gone:  # the application stopped because `send` reported the disconnect
-                raise ClientGoneError("the client has left")
-            raise RuntimeError("the application hasn't answered")
+                raise ClientGoneError("the client has disconnected")
+            raise RuntimeError("the application returned without completing the response")
         self._head = None
         self._response = None
         if not self._body.has_ended or self._body.is_followed:
@@ -401,10 +405,10 @@ class Connection(asyncio.BufferedProtocol):
 
     async def _send(self, message: Message) -> None:
         response = self._response
-        assert response is not None, "an answer comes before the application returns"
+        assert response is not None, "a response is sent before the application returns"
         if self._is_gone:
             response.is_complete = True
-            raise ClientGoneError("the client has left")
+            raise ClientGoneError("the client has disconnected")
         if message["type"] == "http.response.start":
             response.begin(message["status"], list(message["headers"]))
             if "body" not in message:
@@ -441,7 +445,7 @@ class Connection(asyncio.BufferedProtocol):
         finally:
             self._output = None
         if self._is_gone:
-            raise ClientGoneError("the client has left")
+            raise ClientGoneError("the client has disconnected")
 
     # --- closing
 
@@ -515,13 +519,13 @@ class _Response:
             if name == b"content-length":
                 self._left_bytes = int(value)
                 return
-        raise RuntimeError("an answer without a content length")
+        raise RuntimeError("the response has no content length")
 
     def count(self, size_bytes: int, *, more: bool) -> None:
         """Counts a piece of the body. Raises RuntimeError if the body is too long or too short."""
         self._left_bytes -= size_bytes
         if self._left_bytes < 0 or (not more and self._left_bytes > 0):
-            raise RuntimeError("an answer that isn't as long as it says")
+            raise RuntimeError("the response body does not match its content length")
         self.is_complete = not more
 
 

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from rucket.model.client_address import Network
     from rucket.net.http.connection import ConnectionOwner
 
-_HTTP_TO_TLS: Final = "This port speaks TLS, and the client plain HTTP: use https://."
+_HTTP_TO_TLS: Final = "This port serves TLS, but the client sent plain HTTP: use https://."
 
 _logger = logging.getLogger(__name__)
 

@@ -56,7 +56,8 @@ async def read_opening(peer: socket.socket, proxies: Sequence[Network]) -> Openi
         except MalformedProxyHeaderError as error:
             raise RefusedHeadError(
                 HTTPStatus.BAD_REQUEST,
-                f"The PROXY header is malformed: {error}. Have the proxy send version 1 or 2.",
+                f"The PROXY header is malformed: {error}. Configure the proxy to send version 1 "
+                "or 2.",
             ) from error
         if header is NO_HEADER:
             break
@@ -73,6 +74,6 @@ def _require_proxy(host: str, proxies: Sequence[Network]) -> None:
     if not is_within(host, proxies):
         raise RefusedHeadError(
             HTTPStatus.BAD_REQUEST,
-            f"No PROXY header is taken from {host}: send none, or add this address to "
-            "server.proxy_networks.",
+            f"A PROXY header is not accepted from {host}: omit the header, or add this address "
+            "to server.proxy_networks.",
         )

@@ -79,7 +79,9 @@ def _parse_line(data: bytes) -> ProxyHeader | None:
     end = data.find(_LINE_END, 0, _LINE_BYTES_MAX)
     if end < 0:
         if len(data) >= _LINE_BYTES_MAX:
-            raise MalformedProxyHeaderError(f"no CR LF ends it within {_LINE_BYTES_MAX} bytes")
+            raise MalformedProxyHeaderError(
+                f"there is no CR LF in the first {_LINE_BYTES_MAX} bytes"
+            )
         return None
     client = None if data.startswith(_UNKNOWN) else _client_of_line(data[:end].decode("latin-1"))
     return ProxyHeader(end + len(_LINE_END), client)
@@ -88,14 +90,14 @@ def _parse_line(data: bytes) -> ProxyHeader | None:
 def _client_of_line(line: str) -> tuple[str, int]:
     match = _LINE.fullmatch(line)
     if match is None:
-        raise MalformedProxyHeaderError("it isn't TCP4 or TCP6, two addresses and two ports")
+        raise MalformedProxyHeaderError("expected TCP4 or TCP6, two addresses and two ports")
     version, source, destination, source_port, destination_port = match.groups()
     kind = IPv4Address if version == "4" else IPv6Address
     try:
         kind(source)
         kind(destination)
     except ValueError:
-        raise MalformedProxyHeaderError(f"an address isn't one of IPv{version}") from None
+        raise MalformedProxyHeaderError(f"an address is not valid IPv{version}") from None
     if max(int(source_port), int(destination_port)) > PORT_MAX:
         raise MalformedProxyHeaderError(f"a port is above {PORT_MAX}")
     return str(client_address(source)), int(source_port)

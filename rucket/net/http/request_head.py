@@ -78,8 +78,8 @@ def parse_request_head(data: bytes) -> RequestHead:
         if begins_as_proxy_header(data):
             raise RefusedHeadError(
                 HTTPStatus.BAD_REQUEST,
-                "A PROXY header is taken only from server.proxy_networks, and once for a "
-                "connection: send none, or add the proxy's address there.",
+                "A PROXY header is accepted only from server.proxy_networks, and only once per "
+                "connection: omit the header, or add the proxy's address to that setting.",
             ) from error
         raise RefusedHeadError(
             HTTPStatus.NOT_IMPLEMENTED, "The method of the request is not known."
@@ -115,7 +115,8 @@ class _HeadReader:
         version = self._http_version
         if version not in _VERSIONS:
             raise RefusedHeadError(
-                HTTPStatus.HTTP_VERSION_NOT_SUPPORTED, "This server speaks HTTP/1.1 and HTTP/1.0."
+                HTTPStatus.HTTP_VERSION_NOT_SUPPORTED,
+                "This server supports only HTTP/1.1 and HTTP/1.0.",
             )
         content_length, is_chunked, awaits_continue, host_count = 0, False, False, 0
         for name, value in self._headers:
@@ -128,7 +129,9 @@ class _HeadReader:
             elif name == b"expect":
                 awaits_continue = value.lower() == _CONTINUE and version != _HTTP_1_0
         if host_count > 1 or (host_count == 0 and version != _HTTP_1_0):
-            raise RefusedHeadError(HTTPStatus.BAD_REQUEST, "A request has one Host header.")
+            raise RefusedHeadError(
+                HTTPStatus.BAD_REQUEST, "A request must have exactly one Host header."
+            )
         return RequestHead(
             method=self.parser.get_method().decode("ascii"),
             target=_origin_form(self._target),
@@ -144,7 +147,7 @@ class _HeadReader:
 def _is_chunked(coding: bytes) -> bool:
     if coding.lower() != b"chunked":
         raise RefusedHeadError(
-            HTTPStatus.NOT_IMPLEMENTED, "No transfer coding but chunked is understood."
+            HTTPStatus.NOT_IMPLEMENTED, "Only the chunked transfer coding is supported."
         )
     return True
 

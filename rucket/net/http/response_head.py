@@ -33,7 +33,7 @@ def render_response_head(status: int, headers: HeaderPairs, date: bytes) -> byte
     status_line = _STATUS_LINES.get(status) or b"HTTP/1.1 %d \r\n" % status
     lines = b"\r\n".join([date, *map(b": ".join, headers)])
     if not lines.count(b"\r") == lines.count(b"\n") == len(headers):
-        raise ValueError("a response header holds a line end")
+        raise ValueError("a response header contains a line break")
     return b"%s%s\r\n\r\n" % (status_line, lines)
 
 

@@ -172,7 +172,7 @@ class HttpServer:
         now_s = asyncio.get_running_loop().time()
         if now_s >= self._silent_until_s:
             self._silent_until_s = now_s + MISUNDERSTOOD_INTERVAL_S
-            _logger.warning("a client at %s isn't understood. %s", host, reason)
+            _logger.warning("a client at %s used the wrong protocol. %s", host, reason)
 
     def _look(self) -> None:
         loop = asyncio.get_running_loop()

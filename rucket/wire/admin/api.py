@@ -216,7 +216,7 @@ class AdminApi:
         """Locates an object. The key is a query parameter because it can contain any character."""
         query = request.query_params
         if not (query.get("bucket") and query.get("key")):
-            raise InvalidArgument("Name a bucket and a key.")
+            raise InvalidArgument("The bucket and key parameters are required.")
         location = await locate_object(
             self._gateway, query["bucket"], query["key"], query.get("version_id")
         )
@@ -393,8 +393,8 @@ def require_network(remote: str, networks: Sequence[IPv4Network | IPv6Network]) 
     if is_within(host, networks):
         return
     raise AccessDenied(
-        f"The admin API doesn't answer {host}: ask from one of server.admin_networks, or add this "
-        "address there."
+        f"The admin API does not accept requests from {host}. Connect from a network in "
+        "server.admin_networks, or add this address to that setting."
     )
 
 
@@ -431,7 +431,7 @@ class _InProcessCall:
 def _flag(request: Request, name: str) -> bool:
     text = request.query_params.get(name, "false")
     if text not in ("true", "false"):
-        raise InvalidArgument(f"{name} is {text!r}; it has to be true or false.")
+        raise InvalidArgument(f"{name} is {text!r}, but must be true or false.")
     return text == "true"
 
 

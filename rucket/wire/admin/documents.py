@@ -24,7 +24,7 @@ def decode_document(body: bytes, record_type: type[T]) -> T:
     try:
         return msgspec.json.decode(body, type=record_type)
     except UNDECODABLE as error:
-        raise InvalidArgument(f"The body isn't as expected: {error}") from error
+        raise InvalidArgument(f"The request body is invalid: {error}") from error
 
 
 def json_response(value: object, status: int = 200) -> Response:

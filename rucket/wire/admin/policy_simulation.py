@@ -64,11 +64,15 @@ def simulate(gateway: Gateway, wanted: Simulation) -> dict[str, object]:
     action = names.get(wanted.action.lower())
     if action is None:
         raise InvalidArgument(
-            f"{wanted.action} is no action on a bucket or an object, as s3:GetObject is."
+            f"{wanted.action} is not a bucket or object action. Use an action such as s3:GetObject."
         )
     if (action in OBJECT_ACTIONS) != bool(wanted.key):
-        about = "an object: name its key" if action in OBJECT_ACTIONS else "a bucket: name no key"
-        raise InvalidArgument(f"{action} is about {about}.")
+        about = (
+            "an object, so a key is required"
+            if action in OBJECT_ACTIONS
+            else "a bucket, so a key is not allowed"
+        )
+        raise InvalidArgument(f"{action} applies to {about}.")
     request = _request(gateway, wanted)
     access = access_of(request, action)
     with gateway.index.snapshot() as snapshot:
@@ -101,7 +105,7 @@ def _request(gateway: Gateway, wanted: Simulation) -> S3Request:
     try:
         address = ipaddress.ip_address(wanted.source_ip)
     except ValueError as error:
-        raise InvalidArgument(f"{wanted.source_ip} is no IP address.") from error
+        raise InvalidArgument(f"{wanted.source_ip} is not an IP address.") from error
     return S3Request(
         method="PUT" if wanted.action.lower() == "s3:putobject" else "",
         bucket=wanted.bucket,

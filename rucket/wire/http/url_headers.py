@@ -94,7 +94,7 @@ def carried_headers(raw_query: bytes) -> dict[str, str]:
             continue
         if not _NAME.fullmatch(name) or not is_header_value(value):
             raise InvalidArgument(
-                "This parameter stands for a header that can't be sent.",
+                "This parameter is not valid as an HTTP header.",
                 ArgumentName=name,
                 ArgumentValue=value,
             )

@@ -111,9 +111,7 @@ class _Call:
         is_root = self.requester.identity is None
         name = self.text("UserName", "" if is_root else self.requester.name)
         if not name:
-            raise ValidationError(
-                "UserName is missing: the root of an account isn't changed by this API."
-            )
+            raise ValidationError("UserName is missing. This API cannot modify the account root.")
         user = iam.find_below(self.gateway, self.requester.account_id, name)
         if user is None or user.iam is None:
             self.authorize(f"user/{name}")
@@ -163,7 +161,9 @@ async def _list_users(call: _Call) -> Value:
 async def _update_user(call: _Call) -> Value:
     user, known = call.user()
     if call.text("NewUserName", ""):
-        raise InvalidAction("Users can't be renamed here: make another one, and delete this one.")
+        raise InvalidAction(
+            "Renaming users is not supported. Create a new user and delete this user."
+        )
     if path := call.text("NewPath", ""):
         call.authorize(f"user{path}{known.name}")
         await iam.move_below(call.gateway, user, path)
@@ -373,12 +373,12 @@ async def answer(request: S3Request, gateway: Gateway, form: Mapping[str, str]) 
         raise MissingAuthenticationToken
     call = _Call(request, gateway, form)
     if call.action not in _OPERATIONS:
-        raise InvalidAction(f"There is no operation {call.action or 'without a name'} here.")
+        raise InvalidAction(f"The operation {call.action or 'without a name'} is not supported.")
     run, parameters = _OPERATIONS[call.action]
     if unknown := {name.partition(".")[0] for name in form} - {*parameters.split(), *_EVERYWHERE}:
         # Reject unknown parameters. Ignoring a permissions boundary, for example, would create an
         # unrestricted user.
-        raise ValidationError(f"{call.action} takes no {min(unknown)} here.")
+        raise ValidationError(f"{call.action} does not support the parameter {min(unknown)}.")
     result = _element(f"{call.action}Result", await run(call))
     metadata = _element("ResponseMetadata", {"RequestId": request.request_id})
     namespace = _STS if call.action == _WHO_AM_I else _IAM

@@ -177,9 +177,13 @@ class RegionsApp:
         text = next((value for name, value in scope["headers"] if name == b"content-length"), b"")
         size_bytes = int(text) if bytes(text).isdigit() else -1
         if not 0 <= size_bytes <= max(MESSAGE_SIZE_BYTES_MAX, PIECE_SIZE_BYTES_MAX) + 16:
-            raise _RefusedError(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, "that is too much at once")
+            raise _RefusedError(
+                HTTPStatus.REQUEST_ENTITY_TOO_LARGE, "the request body is too large"
+            )
         if self._held_bytes and self._held_bytes + size_bytes > IN_MEMORY_BYTES_MAX:
-            raise _RefusedError(HTTPStatus.SERVICE_UNAVAILABLE, "too much comes in at once")
+            raise _RefusedError(
+                HTTPStatus.SERVICE_UNAVAILABLE, "too much data is being received concurrently"
+            )
         self._held_bytes += size_bytes
         try:
             body = bytearray()
@@ -189,10 +193,10 @@ class RegionsApp:
                     message = await self._gateway.tasks.within(IDLE_S_MAX, receive())
                 except TimeoutError as error:
                     raise _RefusedError(
-                        HTTPStatus.REQUEST_TIMEOUT, "nothing more has come"
+                        HTTPStatus.REQUEST_TIMEOUT, "timed out waiting for the request body"
                     ) from error
                 if message["type"] != "http.request":
-                    raise _RefusedError(HTTPStatus.BAD_REQUEST, "the body broke off")
+                    raise _RefusedError(HTTPStatus.BAD_REQUEST, "the request body is incomplete")
                 body += message["body"]
                 is_last = not message["more_body"]
             return body

@@ -234,7 +234,10 @@ class CopiesApp:
     async def _read(self, blob_id: BlobId, scope: Scope) -> tuple[int, HeaderPairs, bytes]:
         wanted = _RANGE.fullmatch(_header(scope, b"range"))
         if wanted is None:
-            raise _RefusedError(HTTPStatus.BAD_REQUEST, "say which bytes: range: bytes=FIRST-LAST")
+            raise _RefusedError(
+                HTTPStatus.BAD_REQUEST,
+                "the request needs a header of the form range: bytes=FIRST-LAST",
+            )
         first, last = map(int, wanted.groups())
         if not 0 <= last - first < READ_SIZE_BYTES_MAX:
             reason = f"a range has 1 to {READ_SIZE_BYTES_MAX} bytes"
@@ -260,7 +263,9 @@ class CopiesApp:
     async def _take_batch(self, scope: Scope, receive: Receive) -> None:
         size_bytes = _announced_size_bytes(scope, BATCH_SIZE_BYTES_MAX)
         if self._batch_bytes + size_bytes > BATCH_MEMORY_BYTES_MAX:
-            raise _RefusedError(HTTPStatus.SERVICE_UNAVAILABLE, "too much comes in at once")
+            raise _RefusedError(
+                HTTPStatus.SERVICE_UNAVAILABLE, "too much data is being received concurrently"
+            )
         self._batch_bytes += size_bytes
         try:
             copies = decode_batch(await _read_whole(self._tasks, receive))
@@ -329,7 +334,7 @@ class _IncomingCopy:
         self._end = bytes(view[-CRC.size :])
         if is_last:
             if self._end != CRC.pack(self._crc):
-                raise MalformedMessageError("the blob isn't what was sent: its CRC32C differs")
+                raise MalformedMessageError("CRC32C mismatch in the received blob")
             self._writer.finish()
 
     def _write(self, writer: BlobWriter, data: memoryview) -> None:
@@ -362,7 +367,7 @@ def _header(scope: Scope, name: bytes) -> bytes:
 def _announced_size_bytes(scope: Scope, size_bytes_max: int) -> int:
     text = _header(scope, b"content-length")
     if not text:
-        raise _RefusedError(HTTPStatus.LENGTH_REQUIRED, "say how long the body is")
+        raise _RefusedError(HTTPStatus.LENGTH_REQUIRED, "the request needs a Content-Length header")
     size_bytes = int(text)
     if size_bytes > size_bytes_max:
         reason = f"a body has up to {size_bytes_max} bytes"
@@ -392,7 +397,9 @@ async def _next_piece(
     try:
         message = await tasks.within(idle_s_max, receive())
     except TimeoutError as error:
-        raise _RefusedError(HTTPStatus.REQUEST_TIMEOUT, "nothing more has come") from error
+        raise _RefusedError(
+            HTTPStatus.REQUEST_TIMEOUT, "timed out waiting for the request body"
+        ) from error
     if message["type"] != "http.request":
-        raise _RefusedError(HTTPStatus.BAD_REQUEST, "the body broke off")
+        raise _RefusedError(HTTPStatus.BAD_REQUEST, "the request body is incomplete")
     return message["body"], not message["more_body"]

@@ -117,5 +117,7 @@ def _context_without_signature(headers: Mapping[str, str]) -> SigningContext | N
         return None
     payload = parse_payload_hash(declared)
     if payload.kind.has_chunk_signatures:
-        raise AccessDenied("The chunks are signed, but the request isn't, or not by version 4.")
+        raise AccessDenied(
+            "The chunks are signed, but the request is not signed with Signature Version 4."
+        )
     return SigningContext(b"", "", "", "", payload)

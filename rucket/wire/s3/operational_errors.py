@@ -12,7 +12,7 @@ from typing import Final
 from rucket.model import errors
 
 _PASSING: Final[dict[type[errors.OperatingError], str]] = {
-    errors.StorageFullError: "There is no room left to store this. Reading still works.",
+    errors.StorageFullError: "There is not enough free space to store this. Reads still work.",
     errors.DeviceUnavailableError: "A storage device isn't available now. Please try again later.",
     errors.KeyServiceUnavailableError: (
         "The key service can't be used now. Please try again later."
@@ -22,9 +22,11 @@ _PASSING: Final[dict[type[errors.OperatingError], str]] = {
     ),
     errors.RegionUnreachableError: "Another region can't be reached now. Please try again later.",
     errors.CommitUnknownError: (
-        "It isn't known yet whether this was carried out. Look, or try again."
+        "The outcome of this request is unknown. Check whether it took effect, or try again."
     ),
-    errors.LogFailedError: "It isn't known yet whether this was carried out. Look, or try again.",
+    errors.LogFailedError: (
+        "The outcome of this request is unknown. Check whether it took effect, or try again."
+    ),
 }
 
 

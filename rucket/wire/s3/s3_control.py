@@ -53,13 +53,17 @@ def resource_of(raw_path: bytes) -> RequestTarget:
         OperationNotImplemented: the request is not for a bucket's tags.
     """
     if not raw_path.startswith(_TAGS):
-        raise OperationNotImplemented("Of the S3 Control API there are the tags of buckets alone.")
+        raise OperationNotImplemented(
+            "Only the bucket tagging operations of the S3 Control API are supported."
+        )
     arn = percent_decode(raw_path[len(_TAGS) :])
     found = _BUCKET_ARN.fullmatch(arn)
     if found is not None:
         return RequestTarget(found[1], None, is_control=True)
     if _ANY_ARN.fullmatch(arn):
-        raise OperationNotImplemented("Only buckets have tags here.", ResourceArn=arn)
+        raise OperationNotImplemented(
+            "Only buckets can be tagged through this API.", ResourceArn=arn
+        )
     raise InvalidRequest("The resource isn't named by an ARN.", ResourceArn=arn)
 
 

@@ -103,8 +103,8 @@ class RemoteTarget:
         encryption = metadata.encryption
         if encryption is not None and decode_encryption_record(encryption).method != SSE_S3:
             raise ReplicaRefusedError(
-                "it is encrypted under a key of a client or a key service, and doesn't leave this "
-                "server"
+                "the object is encrypted with SSE-C or SSE-KMS, so it is not replicated to "
+                "other servers"
             )
         headers = _headers_of(metadata, rule, self.gateway.clock.wall_ms())
         parts = _parts_of(metadata)
@@ -218,7 +218,9 @@ class RemoteTarget:
                         marker["version-id-marker"] = own[-1].required_text("VersionId")
                 progress.advance(marker, has_new_entries=len(found) > count_before)
             except S3Error as error:
-                raise ReplicaRefusedError("it lists versions in a form of its own") from error
+                raise ReplicaRefusedError(
+                    "the target sent an invalid ListObjectVersions response"
+                ) from error
             except IncompleteListingError as error:
                 raise ReplicaRefusedError(
                     f"the listing of versions in bucket {place.bucket} is incomplete: {error}"
@@ -229,7 +231,7 @@ class RemoteTarget:
         with self.gateway.index.snapshot() as snapshot:
             is_allowed = may_use_target(settings, snapshot, self.name, owner_id)
         if not is_allowed:
-            raise ReplicaRefusedError("the target isn't for buckets of this owner")
+            raise ReplicaRefusedError("this bucket's owner is not allowed to use the target")
 
     async def _put_at_once(
         self, source: SourceVersion, place: Place, headers: dict[str, str]
@@ -263,7 +265,9 @@ class RemoteTarget:
             )
             upload = {"uploadId": document.required_text("UploadId")}
         except S3Error as error:
-            raise ReplicaRefusedError("it begins uploads in a form of its own") from error
+            raise ReplicaRefusedError(
+                "the target sent an invalid CreateMultipartUpload response"
+            ) from error
         try:
             listed, offset = [], 0
             for part in parts:
@@ -301,7 +305,10 @@ class RemoteTarget:
                 )
                 etag = answer.headers.get("etag", "").strip('"')
                 if md5 is not None and _is_md5(answer.headers) and etag != md5.hexdigest():
-                    raise TargetFailedError("a part has arrived as something else")
+                    raise TargetFailedError(
+                        f"ETag mismatch for part {part.part_number}: expected {md5.hexdigest()}, "
+                        f"got {etag}"
+                    )
             except TargetAwayError:
                 if attempt == _PART_ATTEMPTS_MAX:
                     raise

@@ -60,7 +60,8 @@ def _read(element: Element, kind: type[Configuration]) -> dict[str, Any]:
     for child in element.children:
         if child.name not in known:
             raise OperationNotImplemented(
-                f"There is no {child.name} in {element.name} here.", ResourceType=child.name
+                f"The element {child.name} is not supported in {element.name}.",
+                ResourceType=child.name,
             )
     for field in _fields(kind):
         found = [_read_value(child, field) for child in element.children_named(field.element)]

@@ -296,7 +296,7 @@ def test_a_name_that_is_not_utf_8_is_refused(
     ran = command_line.run(*arguments)
 
     assert ran.exit_code == 2
-    assert "isn't written in UTF-8" in ran.errors
+    assert "is not valid UTF-8" in ran.errors
 
 
 def test_nobody_at_home(command_line: CommandLine) -> None:
@@ -307,7 +307,7 @@ def test_nobody_at_home(command_line: CommandLine) -> None:
         ran = command_line.run("admin", "user", "list", "-e", endpoint)
 
     assert ran.exit_code == 1
-    assert "Is a server running there" in ran.errors
+    assert "Check that a server is running there" in ran.errors
 
 
 def test_a_server_that_is_there_but_silent_isnt_called_away(
@@ -320,7 +320,7 @@ def test_a_server_that_is_there_but_silent_isnt_called_away(
         ran = command_line.run("admin", "user", "list", "-e", endpoint)
 
     assert ran.exit_code == 1
-    assert "didn't answer within 0.2 s: it may have been carried out" in ran.errors
+    assert "did not respond within 0.2 s. The request may have been executed" in ran.errors
 
 
 def test_a_decision_is_explained(
@@ -347,7 +347,10 @@ def test_a_decision_is_explained(
     assert text.output.splitlines() == [
         "refused    a statement denies it",
         "statement  2 Office (Deny)",
-        "The object doesn't exist: users who may list the bucket get 404, others 403.",
+        (
+            "The object doesn't exist. Users who may list the bucket get 404, "
+            "and all other users get 403."
+        ),
     ]
     assert json.loads(as_json.output) == server.answer
     assert (text.exit_code, wrong.exit_code, for_scripts.exit_code) == (0, 2, 3)
@@ -370,4 +373,4 @@ def test_a_machine_that_is_down_is_given_up_soon(
         )
 
     assert run.exit_code == 1
-    assert "no answer from" in run.errors
+    assert "no response from" in run.errors

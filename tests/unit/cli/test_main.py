@@ -137,10 +137,10 @@ def test_an_unknown_command_is_a_usage_error(command_line: CommandLine) -> None:
     ("arguments", "message"),
     [
         (["-b", "nonsense"], "server.bind: 'nonsense' is not HOST:PORT"),
-        (["-b", "0.0.0.0:9000"], "set auth.access_key and auth.secret_key"),
+        (["-b", "0.0.0.0:9000"], "Set auth.access_key and auth.secret_key"),
         (["-c", "missing.toml"], "missing.toml can't be read"),
         (["--peers", "a,b"], "cluster.peers[0]: 'a' is not NAME=HOST:PORT"),
-        (["--peers", "a=127.0.0.1:1,b=127.0.0.1:9"], "peers names 2 nodes"),
+        (["--peers", "a=127.0.0.1:1,b=127.0.0.1:9"], "peers lists 2 nodes"),
         (["--node-id=1"], "peers is missing"),
     ],
 )

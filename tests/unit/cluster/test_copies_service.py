@@ -57,16 +57,16 @@ def test_who_has_no_certificate_is_not_answered(node: Node) -> None:
 @pytest.mark.parametrize(
     ("method", "path", "body", "headers", "status", "reason"),
     [
-        ("PUT", f"/copies/{ID}", b"data0000", {}, 400, "CRC32C differs"),
+        ("PUT", f"/copies/{ID}", b"data0000", {}, 400, "CRC32C mismatch"),
         ("PUT", f"/copies/{ID}", b"abc", {}, 400, "CRC32C of the blob is missing"),
         ("PUT", "/copies/../../etc", b"data0000", {}, 404, "neither a blob's id"),
         ("PUT", f"/copies/{ID}", b"", {"content-length": str(7 * 1024**3)}, 413, "up to"),
-        ("POST", "/copies/batch", b"1234", {}, 400, "CRC32C differs"),
+        ("POST", "/copies/batch", b"1234", {}, 400, "CRC32C mismatch"),
         ("POST", "/copies/batch", b"", {"content-length": "99999999"}, 413, "up to"),
-        ("POST", "/copies/sizes", b"", {}, 400, "aren't 1 to 1000 ids"),
-        ("POST", "/copies/delete", b"x" * 17, {}, 400, "aren't 1 to 1000 ids"),
+        ("POST", "/copies/sizes", b"", {}, 400, "expected 1 to 1000 blob IDs"),
+        ("POST", "/copies/delete", b"x" * 17, {}, 400, "expected 1 to 1000 blob IDs"),
         ("POST", "/copies/delete", b"x" * 16 * (IDS_PER_REQUEST_MAX + 1), {}, 413, "up to"),
-        ("GET", f"/copies/{ID}", b"", {}, 400, "say which bytes"),
+        ("GET", f"/copies/{ID}", b"", {}, 400, "needs a header of the form range"),
         ("GET", f"/copies/{ID}", b"", {"range": "bytes=9-1"}, 416, "a range has"),
         ("GET", f"/copies/{ID}", b"", {"range": "bytes=0-99999999"}, 416, "a range has"),
         ("GET", f"/copies/{ID}", b"", {"range": "bytes=0-1"}, 404, "no such blob"),
@@ -90,7 +90,7 @@ def test_a_batch_that_breaks_off_within_a_blob_is_refused(node: Node) -> None:
 
     status, reason = _ask(node, "POST", "/copies/batch", content + CRC.pack(crc32c(content)))
 
-    assert (status, reason) == (400, "the batch ends within a blob")
+    assert (status, reason) == (400, "the batch is truncated inside a blob")
 
 
 def test_a_repeated_request_changes_nothing(node: Node) -> None:

@@ -211,7 +211,7 @@ def test_a_restore_onto_devices_is_begun_again_in_an_empty_data_directory(
     restored, paths = tmp_path / "restored", [str(device.path) for device in devices]
     shutil.rmtree(paths[0])
 
-    with pytest.raises(ConfigurationError, match=r"two isn't empty.*another data directory"):
+    with pytest.raises(ConfigurationError, match=r"two isn't empty.*a different data directory"):
         restore(target, restored, no_progress, paths)
     assert not restored.exists()
     assert not (tmp_path / "one").exists()
@@ -299,11 +299,11 @@ def test_wrong_directories_are_refused(data_dir: Path, target: Path, tmp_path: P
     """Each with what to do."""
     with pytest.raises(ConfigurationError, match="no data directory"):
         back_up(tmp_path / "nothing", target, no_progress)
-    with pytest.raises(ConfigurationError, match="belongs elsewhere"):
+    with pytest.raises(ConfigurationError, match="choose a backup directory outside it"):
         back_up(data_dir, data_dir / "backup", no_progress)
     (tmp_path / "other").mkdir()
     (tmp_path / "other/file").write_bytes(b"mine")
-    with pytest.raises(ConfigurationError, match="no part of a backup"):
+    with pytest.raises(ConfigurationError, match="not part of a backup"):
         back_up(data_dir, tmp_path / "other", no_progress)
     back_up(data_dir, target, no_progress)
     with pytest.raises(ConfigurationError, match="isn't empty"):

@@ -19,9 +19,9 @@ if TYPE_CHECKING:
 @pytest.mark.parametrize(
     ("values", "message"),
     [
-        ({"target": "backups"}, "an absolute path, or s3://BUCKET/PREFIX"),
-        ({"target": "s3://UPPER/x"}, "write s3://BUCKET/PREFIX"),
-        ({"target": "s3://bucket/a//b"}, "write s3://BUCKET/PREFIX"),
+        ({"target": "backups"}, "an absolute path or s3://BUCKET/PREFIX"),
+        ({"target": "s3://UPPER/x"}, "expected s3://BUCKET/PREFIX"),
+        ({"target": "s3://bucket/a//b"}, "expected s3://BUCKET/PREFIX"),
         ({"target": "s3://bucket"}, "url is missing"),
         ({"target": "s3://bucket", "url": "https://s3.example.com"}, "access_key is missing"),
         ({"url": "http://169.254.169.254"}, "metadata service"),
@@ -39,9 +39,9 @@ def test_backups_stay_out_of_data_directories_and_those_of_single_servers(tmp_pa
     (tmp_path / "old").mkdir()
     (tmp_path / "old" / "manifest.json").touch()
     chosen = Settings().backup
-    with pytest.raises(ConfigurationError, match="in the data directory"):
+    with pytest.raises(ConfigurationError, match="inside the data directory"):
         open_target(chosen, str(tmp_path / "data" / "backups"), None, tmp_path / "data")  # type: ignore[arg-type]
-    with pytest.raises(ConfigurationError, match="backup of a single node"):
+    with pytest.raises(ConfigurationError, match="single-node backup"):
         open_target(chosen, str(tmp_path / "old"), None)  # type: ignore[arg-type]
 
 

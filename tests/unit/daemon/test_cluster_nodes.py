@@ -64,7 +64,7 @@ def test_a_slip_in_the_name_of_a_peer_is_found(
     monkeypatch.setattr(region_nodes_module, "LOOK_S", 0.01)
     asyncio.run(scenario())
 
-    assert caplog.text.count("cluster.peers names b, a node that has never joined") == 1
+    assert caplog.text.count("cluster.peers lists b, but that node has never joined") == 1
 
 
 def test_a_node_tells_what_only_newer_ones_read_once_all_do(

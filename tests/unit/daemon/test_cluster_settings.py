@@ -39,11 +39,14 @@ def test_a_member_behind_another_address_listens_at_its_own() -> None:
 @pytest.mark.parametrize(
     ("values", "message"),
     [
-        ({"peers": PEERS, "secret": SECRET}, "node_id is ''; it has to be one of peers: a, b, c"),
+        (
+            {"peers": PEERS, "secret": SECRET},
+            "node_id is '', but must be a name from peers: a, b, c",
+        ),
         ({"node_id": "d", "peers": PEERS, "secret": SECRET}, "node_id is 'd'"),
         ({"node_id": "a", "peers": PEERS}, "secret is missing"),
         ({"node_id": "a", "peers": PEERS, "secret": "x" * 31}, "it has 31|has 31 characters"),
-        ({"node_id": "a", "peers": PEERS[:2], "secret": SECRET}, "names 2 nodes"),
+        ({"node_id": "a", "peers": PEERS[:2], "secret": SECRET}, "lists 2 nodes"),
         ({"node_id": "a", "peers": (*PEERS, PEERS[0]), "secret": SECRET}, "the same name"),
         (
             {"node_id": "a", "peers": (*PEERS, "d=10.0.0.2:9003"), "secret": SECRET},
@@ -51,25 +54,28 @@ def test_a_member_behind_another_address_listens_at_its_own() -> None:
         ),
         ({"peers": ("a=nowhere:1",)}, "is not an IP address"),
         ({"peers": ("10.0.0.1:9002",)}, "is not NAME=HOST:PORT"),
-        ({"peers": ("a=10.0.0.1:65535",)}, "the port above it is needed"),
+        ({"peers": ("a=10.0.0.1:65535",)}, "also uses the next higher port"),
         ({"secret": SECRET}, "peers is missing"),
         ({"peer_keys": [SECRET]}, "peers is missing"),
-        ({"peer_keys": []}, "has 0 keys; it needs 1 to 4"),
-        ({"peer_keys": [SECRET, "None"]}, "key 2 has 4 characters; it needs 32"),
+        ({"peer_keys": []}, "has 0 keys. List 1 to 4"),
+        ({"peer_keys": [SECRET, "None"]}, "key 2 has 4 characters, but must have at least 32"),
         ({"discover": DNS}, "secret is missing"),
-        ({"discover": DNS, "peers": PEERS, "secret": SECRET}, "leave out one of them"),
+        ({"discover": DNS, "peers": PEERS, "secret": SECRET}, "remove either setting"),
         ({"discover": DNS, "secret": SECRET, "expect_nodes": 2}, "greater than or equal to 3"),
-        ({"discover": "_x._tcp.test", "secret": SECRET}, "no source of nodes; write dns"),
-        ({"discover": "dns:", "secret": SECRET}, "no source of nodes"),
-        ({"discover": "dns:a..b", "secret": SECRET}, "'a..b' is not a name in DNS"),
-        ({"discover": "dns:a b", "secret": SECRET}, "'a b' is not a name in DNS"),
-        ({"discover": f"{DNS}:9002", "secret": SECRET}, "have the ports; leave out this one"),
-        ({"discover": "dns:a.test:65535", "secret": SECRET}, "a port is between 1 and 65534"),
-        ({"discover": "ec2:a", "secret": SECRET}, "no source of nodes"),
+        ({"discover": "_x._tcp.test", "secret": SECRET}, "not a discovery source. Use dns"),
+        ({"discover": "dns:", "secret": SECRET}, "not a discovery source"),
+        ({"discover": "dns:a..b", "secret": SECRET}, "'a..b' is not a valid DNS name"),
+        ({"discover": "dns:a b", "secret": SECRET}, "'a b' is not a valid DNS name"),
+        ({"discover": f"{DNS}:9002", "secret": SECRET}, "remove the port, because the SRV records"),
+        (
+            {"discover": "dns:a.test:65535", "secret": SECRET},
+            "the port must be between 1 and 65534",
+        ),
+        ({"discover": "ec2:a", "secret": SECRET}, "not a discovery source"),
         ({"discover": "ec2:a=b", "secret": SECRET}, r"needs \[cluster.ec2\] with a url and keys"),
         ({"dns_server": "127.0.0.1"}, "is not HOST:PORT"),
-        ({"dns_server": "169.254.169.254:53"}, "is a cloud's metadata service, which is never"),
-        ({"ec2": {"url": "http://169.254.169.254/"}}, "a cloud's metadata service isn't asked"),
+        ({"dns_server": "169.254.169.254:53"}, "is a cloud metadata service, which Rucket never"),
+        ({"ec2": {"url": "http://169.254.169.254/"}}, "A cloud metadata service is not allowed"),
         ({"ec2": {"url": "ftp://ec2.test"}}, "a URL such as"),
         ({"ec2": {"url": "https://ec2.test"}}, "url needs an access_key"),
         ({"ec2": {"url": "https://ec2.test", "access_key": "KEY"}}, "a secret_key or a secret_key"),
@@ -111,5 +117,5 @@ def test_where_members_are_announced_is_one_text(text, source) -> None:
 def test_a_cluster_refuses_other_syncs_than_before_the_answer() -> None:
     """Rather than obeyed by one node and not by the others."""
     cluster = {"node_id": "a", "peers": PEERS, "secret": SECRET}
-    with pytest.raises(ValidationError, match=r"storage\.sync isn't available in a cluster"):
+    with pytest.raises(ValidationError, match=r"storage\.sync is not supported in a cluster"):
         Settings(cluster=cluster, storage={"sync": {"data": "periodic"}})

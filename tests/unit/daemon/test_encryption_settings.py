@@ -42,8 +42,8 @@ def test_nothing_is_encrypted_unless_said() -> None:
         ({"enabled": True}, "needs a master_key"),
         ({"master_key": "00" * 31}, "64 hexadecimal digits"),
         ({"master_key": KEY, "previous_keys": ["x"]}, "64 hexadecimal digits"),
-        ({"previous_keys": [KEY]}, "need a master_key"),
-        ({"master_key": KEY, "key_file": "/key"}, "set one"),
+        ({"previous_keys": [KEY]}, "requires a master_key"),
+        ({"master_key": KEY, "key_file": "/key"}, "cannot be combined with master_key"),
     ],
     ids=["no key", "short key", "wrong previous key", "no active key", "two places"],
 )
@@ -93,8 +93,8 @@ def test_a_key_file_has_the_active_key_first(tmp_path: Path) -> None:
     [
         (KEY, 0o660, "mode 0660.*chmod 600"),
         (KEY, 0o604, "chmod 600"),
-        ("", 0o600, "one key a line"),
-        (f"{KEY}\n{OTHER[1:]}", 0o600, "one key a line"),
+        ("", 0o600, "one key per line"),
+        (f"{KEY}\n{OTHER[1:]}", 0o600, "one key per line"),
         (None, 0o600, "can't be read"),
     ],
     ids=["group may write", "others may read", "empty", "half a key", "missing"],

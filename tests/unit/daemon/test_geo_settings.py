@@ -29,7 +29,7 @@ def test_a_region_of_several_nodes_is_reached_at_each_of_them():
     ("settings", "reason"),
     [
         ({"regions": PLACES}, "secret is missing"),
-        ({"regions": PLACES, "secret": "short"}, "it needs 32"),
+        ({"regions": PLACES, "secret": "short"}, "needs at least 32"),
         ({"secret": SECRET}, "regions is missing"),
         ({"regions": ["eu"], "secret": SECRET}, "REGION=HOST:PORT"),
         ({"regions": ["Eu!=10.0.0.1:1"], "secret": SECRET}, "REGION=HOST:PORT"),
@@ -37,7 +37,7 @@ def test_a_region_of_several_nodes_is_reached_at_each_of_them():
         ({"regions": [*PLACES, "ap=10.0.0.1:9004"], "secret": SECRET}, "the same address twice"),
         ({"regions": ["us=127.0.0.1:9000"], "secret": SECRET}, "server.bind and the address"),
         ({"regions": ["us=127.0.0.1:9001"], "secret": SECRET}, "metrics.port and the address"),
-        ({"regions": PLACES, "secret": SECRET, "region": "asia"}, "one of geo.regions"),
+        ({"regions": PLACES, "secret": SECRET, "region": "asia"}, "a name from geo.regions"),
         ({"regions": PLACES, "secret": SECRET, "region": "eu"}, "geo.bind is missing"),
         ({"regions": [f"r{n}=10.0.0.1:{n + 1}" for n in range(17)], "secret": SECRET}, "more than"),
     ],

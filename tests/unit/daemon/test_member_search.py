@@ -79,14 +79,14 @@ def test_a_node_waits_until_all_are_found_twice() -> None:
 @pytest.mark.parametrize(
     ("look", "message"),
     [
-        ("DNS is silent", r"find 3 nodes and has found 0 \(none\) within 60 s: DNS is silent"),
-        ({"a": ("127.0.0.1", 1)}, r"has found 1 \(a\) within 60 s: start the others"),
+        ("DNS is silent", r"expected 3 nodes but found 0 \(none\) within 60 s: DNS is silent"),
+        ({"a": ("127.0.0.1", 1)}, r"but found 1 \(a\) within 60 s: start the missing nodes"),
         (
             {**THREE, "x": ("127.0.0.1", 1)},
-            r"has found 4 \(node-1, node-2, node-3, x\) within 60 s: remove the announcements",
+            r"but found 4 \(node-1, node-2, node-3, x\) within 60 s: remove the extra nodes",
         ),
-        ({**THREE, "node-3": ("127.0.0.1", 65535)}, "the port above it is needed"),
-        ({"Under_score": ("127.0.0.1", 1)}, "'Under_score' is not a node's name"),
+        ({**THREE, "node-3": ("127.0.0.1", 65535)}, "also uses the next higher port"),
+        ({"Under_score": ("127.0.0.1", 1)}, "'Under_score' is not a valid node name"),
     ],
 )
 def test_a_node_gives_up_and_says_what_is_missing(look, message) -> None:
@@ -145,7 +145,7 @@ def test_other_names_later_change_nothing_and_are_told(finder, tmp_path, capfd) 
     said = capfd.readouterr()
     text = said.out + said.err
     assert (
-        text.count("finds nodes that don't belong to the cluster") == 2
+        text.count("ignoring discovered nodes that do not belong to the cluster") == 2
     )  # by the start, and once by the watch
     assert "evil" in text
     assert "cluster.expect_nodes is ignored" in text
@@ -183,7 +183,7 @@ def test_a_node_that_was_added_later_is_followed_as_well(finder, tmp_path) -> No
 @pytest.mark.usefixtures("finder")
 def test_who_is_not_among_those_found_is_told_at_once(tmp_path) -> None:
     """And nothing is written down."""
-    with pytest.raises(ConfigurationError, match="this server is 'node-9', which is none of"):
+    with pytest.raises(ConfigurationError, match="name, 'node-9', is not among"):
         _start(tmp_path, node_id="node-9")
 
     assert _start(tmp_path).node_id == "node-1"
@@ -212,7 +212,9 @@ def test_two_members_at_one_address_are_no_region(finder, tmp_path) -> None:
     """One of them would be asked for both."""
     finder.looks = [{**THREE, "node-1": THREE["node-2"]}]
 
-    with pytest.raises(ConfigurationError, match=r"found is no cluster: .*would use the same port"):
+    with pytest.raises(
+        ConfigurationError, match=r"are not a valid cluster: .*would use the same port"
+    ):
         _start(tmp_path)
 
 
@@ -224,7 +226,7 @@ def test_a_damaged_register_is_no_reason_to_forget_members(tmp_path) -> None:
     path.write_text(path.read_text().replace("node-1", "node-7"))
 
     assert list(found.members) == ["node-1", "node-2", "node-3"]
-    with pytest.raises(DataDirectoryError, match=r"members\.json.*once that file is removed"):
+    with pytest.raises(DataDirectoryError, match=r"members\.json.*Remove that file"):
         _start(tmp_path)
 
 
@@ -256,5 +258,7 @@ def test_tags_are_asked_for_with_the_keys_that_are_set(tmp_path) -> None:
 
         assert found == FoundMembers({"node-1": ("10.0.0.1", 9002)})
         secret_file.write_text("\n")
-        with pytest.raises(ConfigurationError, match=r"secret_key_file: .* holds no secret"):
+        with pytest.raises(
+            ConfigurationError, match=r"secret_key_file: .* does not contain a valid secret"
+        ):
             build_finder(cluster)

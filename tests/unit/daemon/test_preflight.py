@@ -44,7 +44,7 @@ def test_too_few_open_files_are_refused() -> None:
     ran = check_with_limit(100)
 
     assert ran.returncode != 0
-    assert "this user may open 100 files; a server needs 256" in ran.stderr
+    assert "the open file limit is 100, but a server needs at least 256" in ran.stderr
 
 
 def test_few_open_files_are_complained_about() -> None:
@@ -52,7 +52,7 @@ def test_few_open_files_are_complained_about() -> None:
     ran = check_with_limit(1000)
 
     assert ran.stdout == "1000\n"
-    assert "few open files are allowed" in ran.stderr
+    assert "the open file limit is low" in ran.stderr
     assert "limit=1000" in ran.stderr
 
 
@@ -94,7 +94,7 @@ def test_files_that_root_left_are_named(
         (tmp_path / name).chmod(0o555)
         os.seteuid(NOBODY if user == 0 else user)
 
-        with pytest.raises(DataDirectoryError, match=rf"may not write {name}: .*chown -R"):
+        with pytest.raises(DataDirectoryError, match=rf"cannot write {name}: .*chown -R"):
             check_ownership(Path())
     finally:
         os.seteuid(user)
@@ -149,7 +149,7 @@ def test_a_port_for_members_that_somebody_has_is_named() -> None:
 
 def test_an_address_for_members_that_isnt_here_is_named() -> None:
     """Behind NAT, another one is needed."""
-    with pytest.raises(OperatingError, match=r"Cannot assign .*; cluster.bind says where"):
+    with pytest.raises(OperatingError, match=r"Cannot assign .*. To fix this, set cluster.bind"):
         check_member_addresses(_member(9002, "192.0.2.1"))
 
 
@@ -201,5 +201,5 @@ def test_a_certificate_that_clients_refuse_is_told_of(tmp_path: Path) -> None:
     now_ms, week_ms = SystemClock().wall_ms(), 7 * 24 * 60 * 60 * 1000
 
     assert why_refused(tmp_path / "cert.pem", now_ms) == ""
-    assert "has expired on 20" in why_refused(tmp_path / "cert.pem", now_ms + week_ms)
-    assert "is valid from 20" in why_refused(tmp_path / "cert.pem", now_ms - week_ms)
+    assert "it expired on 20" in why_refused(tmp_path / "cert.pem", now_ms + week_ms)
+    assert "is not valid before 20" in why_refused(tmp_path / "cert.pem", now_ms - week_ms)

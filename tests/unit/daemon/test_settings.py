@@ -61,7 +61,7 @@ def test_default_credentials_stay_on_this_machine(bind: str) -> None:
     """Everybody knows the default secret: it isn't enough to have changed the access key."""
     message = refusal(server={"bind": bind}, auth={"access_key": "mine"})
 
-    assert "set auth.access_key and auth.secret_key" in message
+    assert "Set auth.access_key and auth.secret_key" in message
     assert settings(server={"bind": bind}, auth=OWN).server.bind == bind
 
 
@@ -72,25 +72,25 @@ def test_default_credentials_stay_on_this_machine(bind: str) -> None:
         ("server", {"domains": ["http://s3.example.com"]}, "not a domain name"),
         ("server", {"custom_domains": ["*.example.com"]}, "not a domain name"),
         ("server", {"custom_domains": ["s3.localhost"]}, "in domains and in custom_domains"),
-        ("server", {"public_url": "s3.example.com"}, "not the address of a server"),
-        ("server", {"public_url": "https://s3.example.com/a"}, "not the address of a server"),
-        ("server", {"public_url": "https://a:b@s3.example.com"}, "not the address of a server"),
+        ("server", {"public_url": "s3.example.com"}, "not a server URL"),
+        ("server", {"public_url": "https://s3.example.com/a"}, "not a server URL"),
+        ("server", {"public_url": "https://a:b@s3.example.com"}, "not a server URL"),
         ("server", {"public_url": "https://s3.example.com:https"}, "Port could not be cast"),
-        ("server", {"public_url": "https://s3.example.com:0"}, "not the address of a server"),
+        ("server", {"public_url": "https://s3.example.com:0"}, "not a server URL"),
         ("server", {"workers": 0}, "greater than or equal to 1"),
         ("server", {"tls_cert": "cert.pem"}, "tls_key is missing"),
         ("server", {"tls_key": "key.pem"}, "tls_cert is missing"),
         ("metrics", {"port": 9000}, "both use port 9000"),
-        ("auth", {"secret_key": "seven77"}, "it needs 8 to 128"),
-        ("auth", {"secret_key": " begins-blank"}, "blanks between others alone"),
-        ("auth", {"secret_key": "ends-blank "}, "blanks between others alone"),
+        ("auth", {"secret_key": "seven77"}, "but needs 8 to 128"),
+        ("auth", {"secret_key": " begins-blank"}, "without a leading or trailing space"),
+        ("auth", {"secret_key": "ends-blank "}, "without a leading or trailing space"),
         ("auth", {"secret_key": "schlüsselbund"}, "printable ASCII"),
         ("auth", {"access_key": "a/b"}, "not an access key"),
         ("auth", {"sealing_key": "ab" * 31}, "64 hexadecimal digits"),
         ("auth", {"users": [{**USER, "canonical_id": "xyz"}]}, "64 hexadecimal digits"),
         ("auth", {"users": [{**USER, "name": "al ice"}]}, "not a user name"),
         ("auth", {"users": [{**USER, "email": "alice"}]}, "not an e-mail address"),
-        ("storage", {"data_dir": "/srv/donn\udce9es"}, "isn't written in UTF-8"),
+        ("storage", {"data_dir": "/srv/donn\udce9es"}, "is not valid UTF-8"),
         ("storage", {"wal": {"segment_size_bytes": 1}}, "greater than or equal to"),
         ("storage", {"scrub": {"cycle_days": 0}}, "greater than 0"),
         ("storage", {"scrub": {"max_bytes_per_s": 1}}, "greater than or equal to"),

@@ -91,7 +91,7 @@ def test_a_directory_that_is_closed_to_us_has_no_settings(
         ("[cluster]\nenabled = false", "there is no setting cluster.enabled"),
         ('[cluster]\nnode_id = "a"', "peers is missing"),
         ("[server]\nworkers = 0", "server.workers: Input should be greater than or equal to 1"),
-        ("server = 1", "server: this is a table, not a value"),
+        ("server = 1", "server: expected a table, not a single value"),
         ('[[auth.users]]\nname = "a"', "auth.users[0].access_key: Field required"),
         ("[server", "is not TOML"),
     ],
@@ -112,9 +112,9 @@ def test_errors_in_the_file_name_file_and_key(file: Path, text: str, message: st
         ("RUCKET__SERVER__BND", "1", "server.bnd; did you mean server.bind?"),
         ("rucket__server__bnd", "1", "server.bnd; did you mean server.bind?"),
         ("RUCKET__NOTHING", "1", "there is no setting nothing"),
-        ("RUCKET__CLUSTER__SECRET", "short", "it needs 32"),
+        ("RUCKET__CLUSTER__SECRET", "short", "needs at least 32"),
         ("RUCKET__SERVER__WORKERS", "many", "server.workers"),
-        ("RUCKET__SERVER__DOMAINS", "a.example", "lists are written as JSON"),
+        ("RUCKET__SERVER__DOMAINS", "a.example", "Lists must be written as JSON"),
     ],
 )
 def test_errors_in_the_environment_are_named(
@@ -187,8 +187,8 @@ def test_a_file_in_a_code_page_is_refused_with_what_to_do(file: Path, encoding: 
 
     said = refusal(file)
 
-    assert f"{file}, line 8: this isn't UTF-8" in said
-    assert "save the file as UTF-8" in said
+    assert f"{file}, line 8: the file is not valid UTF-8" in said
+    assert "Save the file as UTF-8" in said
 
 
 def test_what_a_word_processor_puts_in_is_named(file: Path) -> None:
@@ -198,7 +198,7 @@ def test_what_a_word_processor_puts_in_is_named(file: Path) -> None:
     said = refusal(file)
 
     assert "at line 2" in said
-    assert "there is a left double quotation mark in this line" in said
+    assert "This line contains a left double quotation mark" in said
     assert "hush" not in said
 
 
@@ -254,7 +254,7 @@ def test_a_secret_that_is_mounted_from_a_file_may_end_with_a_line(
         (
             "",
             {"STORAGE__DEVICES": "/mnt/one"},
-            "variable RUCKET__STORAGE__DEVICES: storage.devices: this can't be read; lists",
+            "variable RUCKET__STORAGE__DEVICES: storage.devices: the value cannot be parsed",
         ),
         (
             "",

@@ -121,8 +121,8 @@ def test_spans_wait_for_a_collector_that_is_away(caplog: pytest.LogCaptureFixtur
 
     assert (sender.count("dropped"), sender.count("sent")) == (2, 3)
     assert [record.getMessage().partition(": ")[2][:25] for record in caplog.records] == [
-        "127.0.0.1 takes no spans:",
-        "127.0.0.1 takes spans aga",
+        "127.0.0.1 is not acceptin",
+        "127.0.0.1 is accepting sp",
     ]
 
 

@@ -84,7 +84,7 @@ def _a_device_cant_be_made(server: Server) -> str:
 
 def _the_data_directory_is_below_a_file(server: Server) -> str:
     server.settings["storage"]["data_dir"] = str(server.root / "rucket.toml" / "data")
-    return "Not a directory; give storage.data_dir (-d)"
+    return "Not a directory. Set storage.data_dir (-d)"
 
 
 def _the_token_is_missing(server: Server) -> str:
@@ -155,7 +155,7 @@ def test_settings_that_are_right_are_told_and_nothing_is_made(server: Server) ->
     checked = server.run("--check")
 
     assert (checked.returncode, checked.stderr) == (0, "")
-    assert "the settings are right" in checked.stdout
+    assert "the settings are valid" in checked.stdout
     assert {path.name for path in server.root.iterdir()} == {"rucket.toml"}
 
 
@@ -179,7 +179,7 @@ def test_a_disk_that_isnt_mounted_is_not_written_beneath(server: Server, place: 
 
     refused = server.run(before=("unshare", "--mount", "sh", "-c", script, str(fstab)))
 
-    assert f"below {disk}, which isn't mounted, though /etc/fstab declares it" in refused.stderr
+    assert f"{disk} is declared in /etc/fstab but is not mounted" in refused.stderr
     assert refused.returncode == 1
     assert list(disk.iterdir()) == []
     assert server.left() == {"rucket.toml.fstab"}

@@ -113,7 +113,7 @@ def test_a_process_that_keeps_dying_at_the_start_ends_the_server(
     assert process.wait(TIMEOUT_S) == 1
     assert len(server.pids("gateway-1")) == START_ATTEMPTS_MAX
     assert said in server.log()
-    assert "OperatingError: the gateway-1 process can't run: it ended 5 times" in server.log()
+    assert "OperatingError: the gateway-1 process can't run: it exited 5 times" in server.log()
     assert server.living() == []
 
 
@@ -138,7 +138,7 @@ def test_a_process_that_loses_a_task_it_needs_is_replaced(server: SupervisedServ
 
     server.wait_for(lambda: len(server.pids("gateway-0")) == 3, "another one after the next")
 
-    assert "it can't do without its task division, which failed" in server.log()
+    assert "its essential task division failed" in server.log()
     assert "ZeroDivisionError" in server.log()
 
 

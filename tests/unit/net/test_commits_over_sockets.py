@@ -321,7 +321,7 @@ def test_nobody_waits_for_ever(
     async def scenario() -> None:
         async with _gateway(str(tmp_path / "node.sock"), timeout_s=0.2) as commits:
             started_s = asyncio.get_running_loop().time()
-            with pytest.raises(CommitUnknownError, match="didn't answer in time"):
+            with pytest.raises(CommitUnknownError, match="did not respond in time"):
                 await commits.commit(_COMMAND)
             assert asyncio.get_running_loop().time() - started_s > 0.18  # timers round
 
@@ -452,7 +452,7 @@ def test_a_garbled_answer_is_no_answer(
         listener = await UnixSockets().listen(endpoint, _answering(answer))
         async with _gateway(endpoint) as commits:
             for _ in range(2):
-                with pytest.raises(CommitUnknownError, match="can't be read"):
+                with pytest.raises(CommitUnknownError, match="cannot decode the response"):
                     await commits.commit(_COMMAND)
         listener.close()
 

@@ -72,16 +72,16 @@ def test_keys_that_are_refused_are_told_without_them(api) -> None:
 @pytest.mark.parametrize(
     ("body", "trouble"),
     [
-        (b"<html><body>log in</body></html>", "but with 'html'"),
-        (b'{"instances": []}', "doesn't answer as EC2 does"),
-        (b'<!DOCTYPE a [<!ENTITY b "c">]><a>&b;</a>', "with a DTD"),
-        (b"<DescribeInstancesResponse><reservationSet>", "doesn't answer as EC2 does"),
+        (b"<html><body>log in</body></html>", "root element 'html'"),
+        (b'{"instances": []}', "sent an invalid EC2 response"),
+        (b'<!DOCTYPE a [<!ENTITY b "c">]><a>&b;</a>', "contains a DTD"),
+        (b"<DescribeInstancesResponse><reservationSet>", "sent an invalid EC2 response"),
         (b"<DescribeInstancesResponse/>", "no running instance has the tag rucket="),
         (
             b"<DescribeInstancesResponse><nextToken>1</nextToken></DescribeInstancesResponse>",
             "repeated a NextToken",
         ),
-        (b" " * (4 * 1024 * 1024 + 1), "says more than"),
+        (b" " * (4 * 1024 * 1024 + 1), "sent a response of more than"),
     ],
 )
 def test_what_is_no_answer_is_trouble(api, body, trouble) -> None:
@@ -114,4 +114,4 @@ def test_nobody_there_is_trouble() -> None:
     with ec2_server() as server:
         pass
 
-    assert "doesn't answer: ConnectionRefusedError" in _find(server).troubles[0]
+    assert "did not respond: ConnectionRefusedError" in _find(server).troubles[0]

@@ -147,12 +147,12 @@ async def _speak_http(region: _Region) -> None:
 
 
 async def _come_with_another_secret(region: _Region) -> None:
-    with pytest.raises(ConnectionLostError, match=r"it has another cluster\.secret"):
+    with pytest.raises(ConnectionLostError, match=r"it has a different cluster\.secret"):
         await region.member("b", SECRET[1:]).connect("a")
 
 
 async def _come_as_a_stranger(region: _Region) -> None:
-    with pytest.raises(ConnectionLostError, match="its log says why"):
+    with pytest.raises(ConnectionLostError, match="see its log"):
         await region.member("stranger").connect("a")
 
 
@@ -304,7 +304,7 @@ def test_a_member_that_does_not_answer_is_given_up() -> None:
     async def scenario(region: _Region) -> None:
         with socket.create_server((HOST, 0)) as hanging:
             region.addresses["a"] = hanging.getsockname()
-            with pytest.raises(ConnectionLostError, match=r"it doesn't answer within 0\.2 s"):
+            with pytest.raises(ConnectionLostError, match=r"no response within 0\.2 s"):
                 await region.member("b", timeout_s=0.2).connect("a")
 
     _run(scenario)

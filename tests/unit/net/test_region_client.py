@@ -115,7 +115,9 @@ def test_a_full_region_is_told_from_one_that_is_gone():
     identity = MemberIdentity("us", SECRET, SystemClock(), "regions")
     with _region(identity) as client, pytest.raises(RegionRefusesError) as error:
         client.greet("eu")
-    assert str(error.value) == "region us refuses: it has no room left: free some on /data"
+    assert (
+        str(error.value) == "region us refused the request: it is out of space: free some on /data"
+    )
 
 
 def _forwarded(client, path, metadata):
@@ -149,7 +151,7 @@ def test_an_answer_that_breaks_off_is_not_taken_for_a_whole_one():
     with _region(MemberIdentity("us", SECRET, SystemClock(), "regions")) as client:
         answer = _forwarded(client, b"/broken", {})
         assert answer.read() == b"data"
-        with pytest.raises(RegionUnreachableError, match="broke off"):
+        with pytest.raises(RegionUnreachableError, match="other region's response"):
             answer.read()
         answer.close()
 

@@ -135,7 +135,7 @@ def test_a_silent_server_holds_one_thread_at_most(vault: VaultServer) -> None:
         trial = threads.submit(service.new_key, "first", CONTEXT)
         vault.arrived.acquire()
 
-        with pytest.raises(KeyServiceUnavailableError, match="doesn't answer yet"):
+        with pytest.raises(KeyServiceUnavailableError, match="is still not responding"):
             service.new_key("first", CONTEXT)
 
         vault.delay.set()
@@ -190,13 +190,13 @@ def test_keys_of_both_kinds_are_there(vault: VaultServer) -> None:
 @pytest.mark.parametrize(
     ("changes", "message"),
     [
-        ({"url": "http://vault.example.com:8200"}, "in the clear"),
+        ({"url": "http://vault.example.com:8200"}, "unencrypted"),
         ({"url": "https://user:secret@vault.example.com"}, "user name"),
         ({"keys": []}, "keys"),
         ({"keys": ["../sys/seal"]}, "letters"),
         ({"mount": "/transit"}, "transit"),
         ({"token": ""}, "token"),
-        ({"token_file": "/a/file"}, "one of them"),
+        ({"token_file": "/a/file"}, "but not both"),
     ],
 )
 def test_settings_that_can_not_work_are_refused(changes: dict[str, object], message: str) -> None:

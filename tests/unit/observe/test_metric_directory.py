@@ -31,4 +31,4 @@ def test_what_cant_be_removed_stops_nobody(
 
     forget_process(tmp_path, "node")
 
-    assert "a metric of node that isn't true any more stays" in caplog.text
+    assert "cannot remove a stale metric file of process node" in caplog.text

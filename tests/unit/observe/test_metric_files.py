@@ -45,7 +45,7 @@ def test_a_process_works_without_its_files(tmp_path: Path) -> None:
     ended = _run(_START + _COUNT_THREE, tmp_path / "missing")
 
     assert ended.stdout == "3.0\n"
-    assert "metrics of this process can't be kept" in ended.stderr
+    assert "cannot write the metric files" in ended.stderr
 
 
 def test_a_disk_that_fails_between_two_files_leaves_the_second_in_memory(tmp_path: Path) -> None:
@@ -63,4 +63,4 @@ def test_a_file_that_cant_grow_loses_no_count_of_its_process(tmp_path: Path) -> 
     ended = _run(_START + _COUNT_MORE_THAN_FITS, tmp_path)
 
     assert ended.stdout == "3.0 1.0\n"
-    assert "metrics of this process can't be kept" in ended.stderr
+    assert "cannot write the metric files" in ended.stderr

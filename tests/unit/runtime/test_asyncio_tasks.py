@@ -265,7 +265,7 @@ def test_a_device_that_hangs_has_its_own_threads_waiting() -> None:
             await tasks.run_on_device(1, done.append, "one too many")
         assert await tasks.run_on_device(2, str, 17) == "17"
         assert await tasks.run_blocking(str, 18) == "18"
-        with pytest.raises(DeviceUnavailableError, match="device 1 hasn't answered"):
+        with pytest.raises(DeviceUnavailableError, match="device 1 has not responded"):
             await tasks.answer_of(1, begun[0])
         for task in waiting:
             with pytest.raises(DeviceHangsError):

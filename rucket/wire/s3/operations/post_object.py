@@ -148,7 +148,7 @@ def _headers(fields: Mapping[str, str]) -> dict[str, str]:
             # User metadata may contain any text, because it is encoded on output.
             if not (is_header_value(value) or name.startswith(PREFIX)):
                 raise InvalidArgument(
-                    "This field stands for a header that can't be sent.",
+                    "This field is not valid as an HTTP header.",
                     ArgumentName=name,
                     ArgumentValue=value,
                 )

@@ -76,7 +76,7 @@ def _source_key(request: S3Request) -> str:
         message = "The rename source must mention the bucket and the key: bucket/key"
         raise InvalidArgument(message, ArgumentName=_SOURCE, ArgumentValue=header) from error
     if source.bucket != request.bucket or source.version_id is not None:
-        message = "An object is renamed within its bucket, and has no versions."
+        message = "The rename source must be in the same bucket and must not have a version ID."
         raise InvalidArgument(message, ArgumentName=_SOURCE, ArgumentValue=header)
     return source.key
 

@@ -145,7 +145,7 @@ class IncomingBytes:
         self._left_s -= self._clock.monotonic_s() - started_s
         if message["type"] != "http.request":
             self.has_ended = True
-            raise IncompleteBody("The client went away before the body had ended.")
+            raise IncompleteBody("The client disconnected before the end of the body.")
         data: bytes | bytearray = message["body"]
         if self.recording is not None:
             self.recording += data

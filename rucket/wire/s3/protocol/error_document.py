@@ -31,7 +31,7 @@ _MESSAGES: dict[int, dict[type[errors.S3Error], str]] = {
         errors.IncompleteBody: (
             "You did not provide the number of bytes specified by the Content-Length HTTP header"
         ),
-        errors.InvalidAction: "There is no such operation here.",
+        errors.InvalidAction: "The operation is not supported.",
         errors.InvalidArgument: "Invalid Argument",
         errors.InvalidBucketAclWithObjectOwnership: (
             "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting"
@@ -94,7 +94,7 @@ _MESSAGES: dict[int, dict[type[errors.S3Error], str]] = {
         errors.UnresolvableGrantByEmailAddress: (
             "The email address you provided does not match any account on record."
         ),
-        errors.ValidationError: "A parameter is missing, or has a value that it can't have.",
+        errors.ValidationError: "A parameter is missing or has an invalid value.",
         errors.XAmzContentSHA256Mismatch: (
             "The provided 'x-amz-content-sha256' header does not match what was computed."
         ),
@@ -163,22 +163,22 @@ _MESSAGES: dict[int, dict[type[errors.S3Error], str]] = {
             "Your previous request to create the named bucket succeeded and you already own it."
         ),
         errors.BucketNotEmpty: "The bucket you tried to delete is not empty",
-        errors.ConcurrentModification: "Others are changing the same user. Try again.",
+        errors.ConcurrentModification: "The user is being modified by another request. Try again.",
         errors.ConditionalRequestConflict: (
             "A conflicting operation occurred. If using PutObject you can retry the request. If "
             "using multipart upload you should initiate another CreateMultipartUpload request and "
             "re-upload each part."
         ),
-        errors.DeleteConflict: "The user has access keys or policies; remove these first.",
-        errors.EntityAlreadyExists: "There is such an entity already.",
+        errors.DeleteConflict: "The user still has access keys or policies. Remove them first.",
+        errors.EntityAlreadyExists: "The entity already exists.",
         errors.InvalidBucketState: "The request is not valid with the current state of the bucket.",
-        errors.LimitExceeded: "There can't be more of them.",
-        errors.RegionNeedsNode: "The cluster can't do without this node.",
+        errors.LimitExceeded: "The limit for this kind of entity has been reached.",
+        errors.RegionNeedsNode: "The cluster cannot operate without this node.",
         errors.RestoreAlreadyInProgress: "Object restore is already in progress",
         errors.UserAlreadyExists: (
             "The name, canonical id, e-mail or access key belongs to another user."
         ),
-        errors.UserFromConfig: "The user comes from the configuration; change it there.",
+        errors.UserFromConfig: "The user is defined in the configuration. Change it there.",
         errors.UserOwnsBuckets: "The user owns buckets and can't be deleted.",
     },
     411: {

@@ -152,7 +152,9 @@ async def encryption_of_write(
     method = _requested_method(headers)
     if customer_key is not None:
         if document is not None and _bucket_method(document).blocks_customer_keys:
-            raise AccessDenied("This bucket takes no objects under customers' keys (SSE-C).")
+            raise AccessDenied(
+                "This bucket does not allow encryption with customer-provided keys (SSE-C)."
+            )
         if method.algorithm:
             message = "Server Side Encryption with Customer provided key is incompatible with the "
             message += "encryption method specified"

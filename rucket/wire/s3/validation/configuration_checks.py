@@ -266,7 +266,7 @@ def _lifecycle_rule(gateway: Gateway, rule: LifecycleRule) -> LifecycleRule:
     if not any(actions):
         raise InvalidRequest("At least one action needs to be specified in a rule.")
     if (rule.filter is None) == (rule.prefix is None):
-        raise MalformedXML("A rule has a Filter; an empty one is for all objects.")
+        raise MalformedXML("A rule must have a Filter. An empty Filter matches all objects.")
     if rule.expiration is not None:
         _check_expiration(rule.expiration)
     for transition in rule.transition:
@@ -275,7 +275,7 @@ def _lifecycle_rule(gateway: Gateway, rule: LifecycleRule) -> LifecycleRule:
         _check_days(transition.days, 0, "Transition")
         _check_date(transition.date)
     if rule.filter is not None and rule.filter.and_ == LifecycleAnd():
-        raise MalformedXML("An And in a Filter says what it puts together.")
+        raise MalformedXML("An And element in a Filter must contain at least one condition.")
     noncurrent = rule.noncurrent_version_expiration
     if noncurrent is not None:
         _check_noncurrent_expiration(noncurrent)
@@ -318,7 +318,7 @@ def _check_noncurrent_expiration(noncurrent: NoncurrentVersionExpiration) -> Non
     """Requires an age, a number of newer versions, or both."""
     days, kept = noncurrent.noncurrent_days, noncurrent.newer_noncurrent_versions
     if days is None and kept is None:
-        raise MalformedXML("NoncurrentVersionExpiration has NoncurrentDays.")
+        raise MalformedXML("NoncurrentVersionExpiration requires NoncurrentDays.")
     _check_days(days, 1, "NoncurrentVersionExpiration")
     if kept is not None and (kept < 0 or (days is None and kept == 0)):
         raise InvalidArgument(

@@ -97,7 +97,9 @@ def _check_unique(wanted: ReplicationConfiguration) -> None:
         priorities = [rule.priority for rule in wanted.rule if rule.priority is not None]
         if len(set(priorities)) < len(priorities):
             found = max(priorities, key=priorities.count)
-            raise InvalidRequest(f"Found duplicate priority {found}: each rule has its own.")
+            raise InvalidRequest(
+                f"Found duplicate priority {found}. Each rule must have a unique priority."
+            )
         return
     prefixes = sorted(rule.prefix or "" for rule in wanted.rule)
     for shorter, longer in itertools.pairwise(prefixes):
@@ -113,7 +115,7 @@ def _check_rule(rule: ReplicationRule) -> None:
             ArgumentValue=rule.id or "",
         )
     if (rule.filter is None) == (rule.prefix is None):
-        raise MalformedXML("A rule has a Filter; an empty one is for all objects.")
+        raise MalformedXML("A rule must have a Filter. An empty Filter matches all objects.")
     for name, value in (
         ("Priority", rule.priority),
         ("DeleteMarkerReplication", rule.delete_marker_replication),
@@ -135,8 +137,8 @@ def _check_rule(rule: ReplicationRule) -> None:
     kms = None if criteria is None else criteria.sse_kms_encrypted_objects
     if kms is not None and kms.is_on:
         raise OperationNotImplemented(
-            "Objects under keys of a key service aren't sent to other servers; in other buckets of "
-            "this one they keep their key.",
+            "SSE-KMS objects are not replicated to other servers. Replicas in other buckets on "
+            "this server keep their KMS key.",
             ResourceType="SseKmsEncryptedObjects",
         )
 
@@ -164,7 +166,7 @@ def _check_destination(
         "Disabled"
     ):
         raise OperationNotImplemented(
-            "Nothing is promised of how long replication takes.", ResourceType="ReplicationTime"
+            "Replication Time Control is not supported.", ResourceType="ReplicationTime"
         )
     if destination.access_control_translation is not None and destination.account is None:
         raise InvalidRequest("Account must be specified when AccessControlTranslation is used.")
@@ -183,13 +185,14 @@ def _check_destination(
 def _check_target(gateway: Gateway, snapshot: Snapshot, bucket: BucketInfo, place: Place) -> None:
     if place.target not in gateway.settings.replication_targets:
         raise InvalidArgument(
-            f"No target is called {place.target!r} in the settings (replication.targets).",
+            f"The target {place.target!r} is not configured in replication.targets.",
             ArgumentName="Bucket",
             ArgumentValue=place.target,
         )
     if not may_use_target(gateway.settings, snapshot, place.target, bucket.owner_id):
         raise AccessDenied(
-            f"The target {place.target!r} isn't for buckets of this owner (replication.targets)."
+            f"This bucket's owner is not allowed to use the target {place.target!r} "
+            "(replication.targets)."
         )
 
 

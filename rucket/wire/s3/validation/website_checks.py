@@ -104,4 +104,4 @@ def _check_destination(host: str | None, protocol: str | None) -> None:
             "selected automatically."
         )
     if host is not None and _HOST.fullmatch(host) is None:
-        raise InvalidRequest("The HostName has to be the name of a host, without blanks.")
+        raise InvalidRequest("The HostName must be a host name without whitespace.")

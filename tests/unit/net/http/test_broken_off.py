@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     End = Callable[[Served, Peer], Awaitable[None]]
 
-DEFECT = "a connection ends by a defect"
+DEFECT = "closing a connection after an unexpected error"
 PIECE_BEGUN_WITHIN_S = 0.1  # and it isn't handed over for longer than that
 
 

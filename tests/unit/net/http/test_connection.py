@@ -160,7 +160,7 @@ class TestRequests:
 
                 status, headers, body = await peer.answer()
 
-                assert (status, body) == (400, b"A request has one Host header.")
+                assert (status, body) == (400, b"A request must have exactly one Host header.")
                 assert headers[b"connection"] == b"close"
                 assert await peer.rest() == b""
 
@@ -350,7 +350,7 @@ class TestAnswers:
                     await peer.answer()
 
         serve(scenario, application)
-        assert "isn't as long as it says" in caplog.text
+        assert "does not match its content length" in caplog.text
 
     @pytest.mark.parametrize("line_end", [b"\r\n", b"\n", b"\r"])
     def test_no_header_can_smuggle_another_in(
@@ -369,7 +369,7 @@ class TestAnswers:
                     await peer.answer()
 
         serve(scenario, application)
-        assert "holds a line end" in caplog.text
+        assert "contains a line break" in caplog.text
 
     def test_a_client_that_leaves_is_noticed_while_it_is_sent_to(self) -> None:
         """The application learns it from `send`."""

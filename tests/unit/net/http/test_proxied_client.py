@@ -100,7 +100,7 @@ def test_the_client_is_whom_a_proxy_names_or_else_who_connects(port: Port) -> No
     ("source", "first", "words"),
     [
         (STRANGER, line(CLIENT, 1), "add this address to server.proxy_networks"),
-        (STRANGER, binary(CLIENT, 1), f"No PROXY header is taken from {STRANGER}"),
+        (STRANGER, binary(CLIENT, 1), f"A PROXY header is not accepted from {STRANGER}"),
         (PROXY, b"PROXY TCP4 nobody\r\n", "The PROXY header is malformed"),
     ],
 )

@@ -50,14 +50,14 @@ def test_requests_and_handshakes_are_told_from_a_header_at_once(data: bytes) -> 
 @pytest.mark.parametrize(
     ("data", "words"),
     [
-        (b"PROXY UNKNOWN " + b"x" * 92 + b"\r\n", "within 107 bytes"),
-        (b"PROXY UDP4 10.0.0.1 10.0.0.2 1 2\r\n", "isn't TCP4 or TCP6"),
+        (b"PROXY UNKNOWN " + b"x" * 92 + b"\r\n", "in the first 107 bytes"),
+        (b"PROXY UDP4 10.0.0.1 10.0.0.2 1 2\r\n", "expected TCP4 or TCP6"),
         (b"PROXY TCP4 10.0.0.1 10.0.0.2 1\r\n", "two ports"),
         (b"PROXY TCP4 10.0.0.1 10.0.0.2 01 2\r\n", "two ports"),
         (b"PROXY TCP4 10.0.0.1 10.0.0.2 1 2\n\r\n", "two ports"),
         (b"PROXY TCP6 fe80::1%name ::1 1 2\r\n", "two addresses"),
-        (b"PROXY TCP4 010.0.0.1 10.0.0.2 1 2\r\n", "of IPv4"),
-        (b"PROXY TCP6 ::1 10.0.0.2 1 2\r\n", "of IPv6"),
+        (b"PROXY TCP4 010.0.0.1 10.0.0.2 1 2\r\n", "not valid IPv4"),
+        (b"PROXY TCP6 ::1 10.0.0.2 1 2\r\n", "not valid IPv6"),
         (b"PROXY TCP4 10.0.0.1 10.0.0.2 1 65536\r\n", "above 65535"),
         (block(0x11, 0x11, bytes(12)), "version and command 0x11"),
         (block(0x22, 0x11, bytes(12)), "version and command 0x22"),

@@ -258,7 +258,7 @@ def test_nobody_is_lost_when_the_system_has_no_files_left(
         resource.setrlimit(resource.RLIMIT_NOFILE, (3, limits[1]))
         try:
             async with asyncio.timeout(PATIENCE_S):
-                while "no connection can be accepted" not in caplog.text:
+                while "cannot accept connections" not in caplog.text:
                     await asyncio.sleep(0.005)
         finally:
             resource.setrlimit(resource.RLIMIT_NOFILE, limits)

@@ -24,8 +24,8 @@ from rucket.state.rules.abandoned_blobs import abandoned_at
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
-    from rucket.ports.blobs import BlobReader, Blobs, BlobsOfDevice
-    from rucket.ports.copies import Member
+    from rucket.ports.blobs import BlobReader, Blobs, DeviceBlobStore
+    from rucket.ports.copies import BlobPeer
     from rucket.ports.disk import Disk
     from rucket.ports.index import Snapshot
     from rucket.ports.log import LogEntry
@@ -135,7 +135,7 @@ def is_unknown(snapshot: Snapshot, blob_id: BlobId) -> bool:
 # --- blobs whose write failed
 
 
-def remove_unpublished(blobs: BlobsOfDevice, blob_ids: Iterable[BlobId]) -> None:
+def remove_unpublished(blobs: DeviceBlobStore, blob_ids: Iterable[BlobId]) -> None:
     """Deletes new blobs whose write was cancelled or missed its quorum.
 
     This is safe because the writer has not returned the ids, so no command can contain them. Only
@@ -145,7 +145,7 @@ def remove_unpublished(blobs: BlobsOfDevice, blob_ids: Iterable[BlobId]) -> None
         blobs.delete(blob_id)
 
 
-def recall_unpublished(member: Member, blob_ids: Sequence[BlobId]) -> None:
+def recall_unpublished(member: BlobPeer, blob_ids: Sequence[BlobId]) -> None:
     """Asks a peer to delete its part of a failed write; see `remove_unpublished`. Doesn't block."""
     member.delete_soon(blob_ids)
 
@@ -182,7 +182,7 @@ class RelocationMaps(Protocol):
 
 
 def remove_drained_file(
-    source: BlobsOfDevice, others: Devices, holder: int, blob_id: BlobId
+    source: DeviceBlobStore, others: Devices, holder: int, blob_id: BlobId
 ) -> bool:
     """Deletes a blob's file from a draining device. Returns False if the file must stay.
 

@@ -46,9 +46,9 @@ from rucket.store.backups.row_chunks import read_chunk
 from rucket.store.backups.verifying import damages_of
 from rucket.store.checkpoints.files import read_checkpoint, write_checkpoint
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
-from rucket.store.lease_files import LeaseFile
+from rucket.store.lease_files import WatermarkFile
 from rucket.store.rebuilding import put_rows
-from rucket.wire.s3_client.backup_bucket import S3Place
+from rucket.wire.s3_client.backup_bucket import S3Location
 from rucket.wire.s3_client.backup_target import S3BackupTarget
 from rucket.wire.s3_client.peer import S3Peer
 from rucket.wire.sigv4.signer import SigningCredentials
@@ -61,7 +61,7 @@ if TYPE_CHECKING:
     from rucket.ports.backup_target import BackupTarget
     from rucket.ports.tasks import Tasks
     from rucket.recovery.report import Progress
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.service.geo.restoring import RestoreReport
     from rucket.store.checkpoints.files import CheckpointFile
 
@@ -71,7 +71,7 @@ _ID_LENGTH: Final = 16
 
 
 @dataclass(slots=True)
-class MadeBackup:
+class BackupResult:
     """The result of a backup.
 
     Attributes:
@@ -124,7 +124,7 @@ def open_target(
         tasks,
         clock,
     )
-    where = S3Place(bucket, f"{prefix}/" if prefix else "")
+    where = S3Location(bucket, f"{prefix}/" if prefix else "")
     return S3BackupTarget(peer, where, SystemThreads(), SystemRandom(), time.sleep)
 
 
@@ -135,14 +135,14 @@ def store_id_of(sealing_key: bytes) -> str:
 
 async def back_up_cluster(
     settings: Settings,
-    gateway: Gateway,
+    gateway: ServiceContext,
     tasks: Tasks,
     target: BackupTarget,
     keep: int,
     *,
     skip_damaged: bool,
     trusts_target: bool = True,
-) -> MadeBackup:
+) -> BackupResult:
     """Backs up all current objects and deletes expired backups.
 
     Args:
@@ -182,7 +182,7 @@ async def back_up_cluster(
                 trusts_target=trusts_target,
             )
         expiry = await run(expire_backups, target, keep, [*before, backup.name])
-        return MadeBackup(backup, problems, expiry.removed, expiry.problem, expiry.damaged)
+        return BackupResult(backup, problems, expiry.removed, expiry.problem, expiry.damaged)
 
 
 def _dump(index_path: str, scratch: str, has_backups: bool) -> CheckpointFile:  # noqa: FBT001
@@ -218,12 +218,12 @@ async def _locked(tasks: Tasks, target: BackupTarget) -> AsyncIterator[None]:
 
 
 @asynccontextmanager
-async def _garbage_held(settings: Settings, gateway: Gateway) -> AsyncIterator[None]:
+async def _garbage_held(settings: Settings, gateway: ServiceContext) -> AsyncIterator[None]:
     """Prevents all nodes from deleting currently referenced blobs while the context is open. Like a
     gateway, this process publishes a garbage collection watermark.
     """
     name = f"backup-{gateway.random.token_bytes(8).hex()}"
-    lease = LeaseFile(OsDisk(), settings.storage.directory.leases, name)
+    lease = WatermarkFile(OsDisk(), settings.storage.directory.leases, name)
     with gateway.index.snapshot() as snapshot:
         _, floor_hlc = applied_position(snapshot)
 
@@ -291,7 +291,7 @@ def choose_backup(target: BackupTarget, name: str) -> ClusterBackup:
 
 async def restore_cluster(
     settings: Settings,
-    gateway: Gateway,
+    gateway: ServiceContext,
     target: BackupTarget,
     backup: ClusterBackup,
     progress: Callable[[str, int, int | None], None],

@@ -34,7 +34,7 @@ from rucket.backup.node_files import (
 )
 from rucket.cluster.placement import has_only_share
 from rucket.datadir.data_directory import DataDirectory
-from rucket.datadir.gc_lock import LOCK, GarbageGate, locked_for_backup
+from rucket.datadir.gc_lock import LOCK, GcLock, locked_for_backup
 from rucket.devices.node_devices import open_node_devices
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import (
@@ -165,7 +165,7 @@ def back_up(
     disk.make_directory(directory)
     _refuse_other_node(disk, directory, node_id)
     taken = ConfigurationError(f"another backup is being written to {directory}")
-    with locked_for_backup(directory, taken), GarbageGate(source.garbage_gate).closed():
+    with locked_for_backup(directory, taken), GcLock(source.garbage_gate).closed():
         created_ms = SystemClock().wall_ms()
         # Read the files before the rows. A key rotation that finishes during the backup unregisters
         # the old key, which the rows in this backup may still need.
@@ -215,7 +215,7 @@ def write_backup(
     with source.index.snapshot() as snapshot:
         _refuse_share(snapshot)
         checkpoint = write_checkpoint(disk, posixpath.join(directory, CHECKPOINTS), snapshot)
-    copying = _Copying(disk, source, blobs_of_backup(disk, directory), settled, progress)
+    copying = _BlobCopier(disk, source, blobs_of_backup(disk, directory), settled, progress)
     copying.copy_all(checkpoint)
     if copying.problems and not skip_damaged:
         raise CorruptionError(
@@ -259,7 +259,7 @@ def _settled_blobs(disk: Disk, directory: str) -> Iterator[BlobId]:
 
 
 @dataclass(slots=True)
-class _Copying:
+class _BlobCopier:
     """Copies the blobs that a checkpoint references and that are not yet in the backup."""
 
     disk: Disk

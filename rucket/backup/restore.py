@@ -27,7 +27,7 @@ from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import forget_stream
 from rucket.store.backup_manifest import MANIFEST_NAME, BackupManifest, read_manifest
 from rucket.store.blobs.device_records import DEVICE_REGISTRY
-from rucket.store.checkpoints.files import look_at_checkpoint, verify_checkpoint, write_checkpoint
+from rucket.store.checkpoints.files import describe_checkpoint, verify_checkpoint, write_checkpoint
 from rucket.store.index.sqlite_index import SqliteIndex
 from rucket.store.rebuilding import load_checkpoint
 from rucket.store.small_documents import replace_small_file
@@ -113,7 +113,7 @@ def _restore(
     progress: Progress,
 ) -> None:
     directory, devices = target
-    checkpoint = look_at_checkpoint(disk, _checkpoint_path(source, manifest))
+    checkpoint = describe_checkpoint(disk, _checkpoint_path(source, manifest))
     if checkpoint.position != manifest.position:
         raise CorruptionError(checkpoint.path, f"it is not at record {manifest.position}")
     verify_checkpoint(disk, checkpoint.path)

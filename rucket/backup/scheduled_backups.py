@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from rucket.jobs.runner import Job
     from rucket.ports.backup_target import BackupTarget
     from rucket.ports.tasks import Tasks
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 _THREAD_COUNT: Final = 10
 
@@ -37,7 +37,7 @@ class ConfiguredBackups(Backups):
     """
 
     def __init__(
-        self, settings: Settings, gateway: Gateway, tasks: Tasks, metrics: BackupMetrics
+        self, settings: Settings, gateway: ServiceContext, tasks: Tasks, metrics: BackupMetrics
     ) -> None:
         self._settings = settings
         self._gateway = gateway
@@ -100,7 +100,7 @@ class ConfiguredBackups(Backups):
         return self._target
 
 
-def backup_job(settings: Settings, gateway: Gateway) -> Job:
+def backup_job(settings: Settings, gateway: ServiceContext) -> Job:
     """Builds the job that creates scheduled backups."""
     metrics = BackupMetrics(settings.backup.interval_s)
     backups = ConfiguredBackups(settings, gateway, AsyncioTasks(_THREAD_COUNT), metrics)

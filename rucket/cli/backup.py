@@ -17,7 +17,7 @@ from rucket.model.errors import ConfigurationError
 from rucket.observe.log import configure_logging
 
 if TYPE_CHECKING:
-    from rucket.backup.cluster_backup import MadeBackup
+    from rucket.backup.cluster_backup import BackupResult
 
 app = typer.Typer(add_completion=False, rich_markup_mode=None)
 
@@ -104,7 +104,7 @@ def backup(
         typer.echo(f"LEFT OUT  {problem}")
 
 
-def _print_made(place: str, made: MadeBackup) -> None:
+def _print_made(place: str, made: BackupResult) -> None:
     backup = made.backup
     typer.echo(
         f"{place} has backup {backup.name}: {backup.blob_count} blobs, {backup.blob_bytes} bytes "

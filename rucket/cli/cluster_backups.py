@@ -22,7 +22,7 @@ from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.store.backups.manifest import COMPLETE, UNFINISHED
 
 if TYPE_CHECKING:
-    from rucket.backup.cluster_backup import MadeBackup
+    from rucket.backup.cluster_backup import BackupResult
     from rucket.config.settings import Settings
     from rucket.recovery.report import VerifyReport
     from rucket.service.geo.restoring import RestoreReport
@@ -47,10 +47,10 @@ def _absolute(place: str) -> str:
 
 def make(
     settings: Settings, place: str, keep: int | None, *, skip_damaged: bool, trusts_target: bool
-) -> MadeBackup:
+) -> BackupResult:
     """Creates a backup of the whole store."""
 
-    async def run() -> MadeBackup:
+    async def run() -> BackupResult:
         async with access_store(settings) as (known, gateway):
             data_dir = known.storage.data_dir
             return await back_up_cluster(

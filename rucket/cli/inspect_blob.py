@@ -17,7 +17,7 @@ from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError
 from rucket.model.names import ID_SIZE_BYTES, BlobId
 from rucket.store.blobs.blob_file_inspection import BlobInspection, inspect_blob
-from rucket.store.blobs.blob_ids import PackedBirth, birth_of
+from rucket.store.blobs.blob_ids import PackedOrigin, birth_of
 from rucket.store.blobs.packed.segment_inspection import RecordInspection, inspect_packed_blob
 
 HELP: Final = """Show the location of a blob and which of its blocks are intact.
@@ -67,7 +67,7 @@ def _find(blob: str, data_dir: Path | None) -> tuple[dict[str, object], bool]:
         if Path(place).is_file():
             file = inspect_blob(OsDisk(), place)
             return _fields_of_file(file), file.is_whole
-    if isinstance(birth_of(blob_id), PackedBirth):
+    if isinstance(birth_of(blob_id), PackedOrigin):
         with contextlib.suppress(FileNotFoundError):
             record = inspect_packed_blob(devices.by_number[number].packed, blob_id)
             return _fields_of_record(record), record.is_whole

@@ -44,7 +44,7 @@ def inspect_log(
     """Show segments, frames and commands of the log."""
     directory, chosen = _segments(path)
     names = segment_names(OsDisk(), str(directory))
-    shown = _Shown(first, limit, is_json=output is Format.JSON)
+    shown = _RecordPrinter(first, limit, is_json=output is Format.JSON)
     for position, name in enumerate(names):
         successor = names[position + 1] if position + 1 < len(names) else None
         if (chosen is None or chosen == name) and not shown.is_full:
@@ -61,7 +61,7 @@ def _segments(path: Path) -> tuple[Path, str | None]:
     raise ConfigurationError(f"{path}: there is no log segment (NNNNNNNNNN.wal)")
 
 
-class _Shown:
+class _RecordPrinter:
     """Prints the records from the first requested record up to the limit."""
 
     def __init__(self, first: int, limit: int, *, is_json: bool) -> None:

@@ -62,7 +62,7 @@ RUCKET_DEBUG=1 adds a traceback to errors.
 """
 
 
-class _LoadedWhenCalled(CommandGroup):
+class _LazyCommandGroup(CommandGroup):
     """A command group that imports each module in `_COMMANDS` on first use."""
 
     def __init__(self, **settings: Any) -> None:
@@ -91,7 +91,7 @@ def _load(module: str) -> Any:
 
 
 app = typer.Typer(
-    cls=_LoadedWhenCalled,
+    cls=_LazyCommandGroup,
     help=_HELP,
     epilog=_EPILOG,
     no_args_is_help=True,

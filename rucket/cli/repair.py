@@ -15,7 +15,7 @@ from rucket.observe.log import configure_logging
 from rucket.recovery.accept_index import accept_index
 
 if TYPE_CHECKING:
-    from rucket.recovery.accept_index import Acceptance
+    from rucket.recovery.accept_index import AcceptResult
 
 _HELP: Final = """Repair a data directory whose log has lost records.
 
@@ -57,7 +57,7 @@ def accept(
     typer.echo("done: start the server")
 
 
-def _print(acceptance: Acceptance) -> None:
+def _print(acceptance: AcceptResult) -> None:
     typer.echo(f"the index is intact and has applied record {acceptance.position}")
     if acceptance.log_damage:
         typer.echo(f"the log is damaged: {acceptance.log_damage}")

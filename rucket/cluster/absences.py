@@ -40,7 +40,7 @@ class OutChange(NamedTuple):
     why: str
 
 
-class Absences:
+class DownNodeTracker:
     """Tracks which nodes are down, and since when.
 
     Args:
@@ -102,8 +102,8 @@ class Absences:
             if node.is_out and (why := self._why_it_counts(node, fill, now_ms)):
                 return OutChange(node.name, is_out=False, why=why)
         counted = [node for node in members if not node.is_out]
-        has_room = fill is not None and fill <= self._fill_max - FILL_MARGIN
-        if len(counted) <= copy_count or not has_room:
+        has_free_space = fill is not None and fill <= self._fill_max - FILL_MARGIN
+        if len(counted) <= copy_count or not has_free_space:
             return None
         due = [
             node

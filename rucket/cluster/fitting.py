@@ -4,7 +4,7 @@ A blob does not fit if it has more fragments than there are nodes, or too many f
 failure domain. It then tolerates fewer failures than it should.
 
 A node that is out may return with its fragments, and re-encoding moves all data. While a node is
-out, a blob is therefore re-encoded only if it can no longer tolerate the loss of `LOSSES_BORNE`
+out, a blob is therefore re-encoded only if it can no longer tolerate the loss of `TOLERATED_LOSSES`
 nodes, or the loss of a failure domain.
 """
 
@@ -20,46 +20,46 @@ from rucket.store.blobs.blob_ids import BlobKind, coding_of
 if TYPE_CHECKING:
     from rucket.cluster.members import Members
     from rucket.model.names import BlobId
-    from rucket.ports.copies import CopyStore
+    from rucket.ports.copies import ReplicaStore
 
-LOSSES_BORNE: Final = 2
+TOLERATED_LOSSES: Final = 2
 """The minimum number of node failures that a well-fitting erasure-coded blob tolerates."""
 
 
 class FitOfBlobs:
-    """Implements `Fit` of `rucket.jobs.reencoding`.
+    """Implements `LayoutCheck` of `rucket.jobs.reencoding`.
 
     Args:
         own: The local blob store.
     """
 
-    def __init__(self, own: CopyStore, members: Members) -> None:
+    def __init__(self, own: ReplicaStore, members: Members) -> None:
         self._own = own
         self._members = members
 
     @property
     def prefix(self) -> bytes:
-        """See `Fit.prefix`."""
+        """See `LayoutCheck.prefix`."""
         return bytes([BlobKind.CODED])
 
     @property
     def nodes(self) -> object:
-        """See `Fit.nodes`."""
+        """See `LayoutCheck.nodes`."""
         return self._members.map, self._members.full_map
 
     def is_too_wide(self, blob_id: bytes) -> bool:
-        """See `Fit.is_too_wide`."""
+        """See `LayoutCheck.is_too_wide`."""
         coding, members = coding_of(blob_id), self._members
         if coding is None or members.map.fits(Profile(*coding)):
             return False
         fits_again = members.full_map.fits(Profile(*coding))
-        wanted = min(LOSSES_BORNE, members.map.policy.copy_count - 1)
+        wanted = min(TOLERATED_LOSSES, members.map.policy.copy_count - 1)
         if not fits_again or len(members.map.nodes) - coding[0] < wanted:
             return True
         return (members.map.domain_spare_count(Profile(*coding)) or 0) < 0
 
     def is_as_safe(self, blob_id: BlobId, other_id: BlobId) -> bool:
-        """See `Fit.is_as_safe`."""
+        """See `LayoutCheck.is_as_safe`."""
         members = self._members
         new, old = take_census(self._own, members, [blob_id, other_id])
         # A holder that did not respond probably still has its part of the old blob.

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from rucket.cluster.members import Members
-    from rucket.ports.copies import Member
+    from rucket.ports.copies import BlobPeer
     from rucket.ports.devices import DeviceView
 
 FILL_MAX: Final = 0.85
@@ -29,14 +29,14 @@ def is_full_alone(devices: Callable[[], Sequence[DeviceView]], members: Members)
     if not serving or not all(map(_is_full, serving)):
         return False
     others = members.others
-    return 2 * sum(map(_has_room, others)) > len(others) + 1
+    return 2 * sum(map(_has_free_space, others)) > len(others) + 1
 
 
 def _is_full(device: DeviceView) -> bool:
     return device.free_bytes < 2 * reserve_bytes(device.used_bytes + device.free_bytes)
 
 
-def _has_room(member: Member) -> bool:
+def _has_free_space(member: BlobPeer) -> bool:
     try:
         room = member.room()
     except OperatingError:

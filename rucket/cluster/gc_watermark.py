@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from rucket.cluster.members import Members
     from rucket.ports.clock import Clock
-    from rucket.ports.copies import Member
+    from rucket.ports.copies import BlobPeer
     from rucket.ports.index import IndexReader
     from rucket.ports.threads import Threads
 
@@ -37,7 +37,7 @@ NO_READERS: Final = (1 << 63) - 1
 _logger = logging.getLogger(__name__)
 
 
-def floor_of_member(
+def node_watermark(
     index: IndexReader, lowest_floor_hlc: Callable[[], int | None], threads: Threads
 ) -> Callable[[], int]:
     """Returns a blocking, thread-safe function that computes this node's watermark.
@@ -67,7 +67,7 @@ def floor_of_member(
     return floor_hlc
 
 
-def floor_of_all(
+def cluster_watermark(
     own: Callable[[], int | None], members: Members, clock: Clock, silence_s_max: float
 ) -> Callable[[], int | None]:
     """Returns the `lowest_floor_hlc` function of `rucket.jobs.garbage.GarbageCollector`.
@@ -78,11 +78,11 @@ def floor_of_all(
         own: Returns the lowest watermark of this node's processes.
         silence_s_max: A node that has not responded for this long is ignored.
     """
-    seen: dict[Member, _SeenMember] = {}
+    seen: dict[BlobPeer, _ReportedWatermark] = {}
 
     def lowest_floor_hlc() -> int | None:
         now_s = clock.monotonic_s()
-        known = {each: seen.get(each) or _SeenMember(each, now_s) for each in members.others}
+        known = {each: seen.get(each) or _ReportedWatermark(each, now_s) for each in members.others}
         seen.clear()
         seen.update(known)
         out = {node.name for node in members.full_map.nodes}
@@ -96,10 +96,10 @@ def floor_of_all(
     return lowest_floor_hlc
 
 
-class _SeenMember:
+class _ReportedWatermark:
     """The last watermark that a node reported, and the time of the report."""
 
-    def __init__(self, member: Member, now_s: float) -> None:
+    def __init__(self, member: BlobPeer, now_s: float) -> None:
         self._member = member
         self._answered_s = now_s
         self._floor_hlc = 0

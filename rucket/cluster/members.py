@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from rucket.model.names import BlobId
     from rucket.model.records import ClusterNode
     from rucket.ports.clock import Clock
-    from rucket.ports.copies import Member
+    from rucket.ports.copies import BlobPeer
 
 LEAVING_GRACE_S: Final = 5.0
 """How long a node still counts for write quorums after it has begun to leave.
@@ -70,24 +70,24 @@ class Members:
     def __init__(
         self,
         own: str,
-        connect: Callable[[ClusterNode], Member],
+        connect: Callable[[ClusterNode], BlobPeer],
         rule: Rule = Rule.REPLICATED,
         clock: Clock | None = None,
     ) -> None:
         self.own = own
         self.map = ClusterMap(())
-        self.others: tuple[Member, ...] = ()
+        self.others: tuple[BlobPeer, ...] = ()
         self.full_map = self.map
         self.is_moving = True
         self._connect = connect
         self._first_policy = Policy(rule)
         self._nodes: dict[str, ClusterNode] = {}
-        self._by_name: dict[str, Member] = {}
+        self._by_name: dict[str, BlobPeer] = {}
         self._clock = clock
         self._staying: frozenset[str] = frozenset()
         self._counted_until_s: dict[str, float] = {}
 
-    def update(self, nodes: Iterable[ClusterNode], policy: Policy | None = None) -> list[Member]:
+    def update(self, nodes: Iterable[ClusterNode], policy: Policy | None = None) -> list[BlobPeer]:
         """Updates the membership.
 
         Args:
@@ -101,7 +101,7 @@ class Members:
         policy = policy or self._first_policy
         if known == self._nodes and policy == self.map.policy:
             return []
-        by_name: dict[str, Member] = {}
+        by_name: dict[str, BlobPeer] = {}
         for name, node in sorted(known.items()):
             if name == self.own:
                 continue
@@ -154,12 +154,12 @@ class Members:
         """
         return frozenset(name for name, node in self._nodes.items() if node.is_out)
 
-    def of(self, names: Iterable[str]) -> list[Member]:
+    def of(self, names: Iterable[str]) -> list[BlobPeer]:
         """Returns the clients of the named nodes in order, omitting this node and removed nodes."""
         by_name = self._by_name
         return [by_name[name] for name in names if name in by_name]
 
-    def others_for(self, blob_id: BlobId) -> list[Member]:
+    def others_for(self, blob_id: BlobId) -> list[BlobPeer]:
         """Returns the clients of all other nodes, healthy nodes first and then the blob's
         holders.
         """

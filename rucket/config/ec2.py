@@ -11,7 +11,7 @@ from pydantic import Field, SecretStr, field_validator, model_validator
 
 from rucket.config.endpoints import read_secret_file, read_server_url, tls_for
 from rucket.config.section import Section
-from rucket.net.ec2_members import Ec2Question, Sign
+from rucket.net.ec2_members import Ec2Query, Sign
 from rucket.net.metadata_addresses import is_metadata_address
 from rucket.runtime.system import SystemClock
 from rucket.wire.sigv4.canonical_request import SignedRequest
@@ -70,14 +70,14 @@ class Ec2Settings(Section):
             raise ValueError("url needs a secret_key or a secret_key_file, but not both")
         return self
 
-    def question(self, tag: str, value: str) -> Ec2Question:
+    def question(self, tag: str, value: str) -> Ec2Query:
         """Builds the query for the instances that have a tag.
 
         Raises:
             ConfigurationError: the CA file or the secret key file cannot be read.
         """
         tls = tls_for(self.url, self.ca_file, "cluster.ec2.ca_file:")
-        return Ec2Question(self.url, tag, value, self.name_tag, self.port, self._signer(), tls)
+        return Ec2Query(self.url, tag, value, self.name_tag, self.port, self._signer(), tls)
 
     def _signer(self) -> Sign:
         secret = self.secret_key.get_secret_value()

@@ -24,7 +24,7 @@ from rucket.model.errors import OperatingError
 from rucket.observe.log import get_logger, name_log_lines
 from rucket.observe.metric_files import join_metric_files
 from rucket.runtime.asyncio_tasks import EssentialTaskFailed
-from rucket.store.index.row_stamps import RowStamps
+from rucket.store.index.row_stamps import RowVersions
 
 _log = get_logger(__name__)
 
@@ -37,11 +37,11 @@ StopSignal: TypeAlias = asyncio.Event
 """Set once, when the process should stop."""
 
 NotifyReady: TypeAlias = Callable[[], None]
-ChildMain: TypeAlias = Callable[[Settings, RowStamps, StopSignal, NotifyReady], Awaitable[None]]
+ChildMain: TypeAlias = Callable[[Settings, RowVersions, StopSignal, NotifyReady], Awaitable[None]]
 
 
 @dataclass(frozen=True, slots=True)
-class ChildOrder:
+class ChildSpec:
     """The parameters of a child process.
 
     Attributes:
@@ -56,11 +56,11 @@ class ChildOrder:
     role: str
     name: str
     settings: Settings
-    row_stamps: RowStamps
+    row_stamps: RowVersions
     metrics_directory: str
 
 
-def run_child(order: ChildOrder, to_supervisor: int) -> ExitCode:
+def run_child(order: ChildSpec, to_supervisor: int) -> ExitCode:
     """Runs a role in a newly forked process.
 
     `main` runs on uvloop. It calls `notify_ready()` once it is operational and returns soon after
@@ -96,7 +96,7 @@ def run_child(order: ChildOrder, to_supervisor: int) -> ExitCode:
     return ExitCode.DRAINED
 
 
-async def _with_stop_signal(order: ChildOrder, main: ChildMain, to_supervisor: int) -> None:
+async def _with_stop_signal(order: ChildSpec, main: ChildMain, to_supervisor: int) -> None:
     stop = StopSignal()
     loop = asyncio.get_running_loop()
     loop.add_signal_handler(STOP_SIGNAL, stop.set)

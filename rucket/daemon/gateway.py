@@ -23,18 +23,18 @@ from rucket.jobs.compaction import close_removed_segments
 from rucket.net.http.limits import HttpLimits
 from rucket.net.http.server import HttpServer
 from rucket.observe.device_metrics import HangingDevices
-from rucket.service.gc_watermark import publish_floor, publish_floor_often
+from rucket.service.gc_watermark import publish_watermark, publish_watermark_periodically
 from rucket.store.blobs.late_sync import sync_in_time
 from rucket.wire.app import make_app
 
 if TYPE_CHECKING:
     from rucket.config.settings import ServerSettings, Settings
     from rucket.daemon.child import NotifyReady, StopSignal
-    from rucket.store.index.row_stamps import RowStamps
+    from rucket.store.index.row_stamps import RowVersions
 
 
 async def main(
-    settings: Settings, row_stamps: RowStamps, stop: StopSignal, notify_ready: NotifyReady
+    settings: Settings, row_stamps: RowVersions, stop: StopSignal, notify_ready: NotifyReady
 ) -> None:
     """Serves S3 until `stop`, then finishes requests in flight."""
     os.umask(0o077)
@@ -78,8 +78,8 @@ async def main(
     )
     lease = build_lease(settings)
     # Publish the watermark before the first request, to protect the blobs that the request reads.
-    await publish_floor(parts.gateway, lease)
-    background.append(spawn(publish_floor_often(parts.gateway, lease), "read-floor"))
+    await publish_watermark(parts.gateway, lease)
+    background.append(spawn(publish_watermark_periodically(parts.gateway, lease), "read-floor"))
     copies = None
     if parts.cluster is not None:
         cluster = parts.cluster

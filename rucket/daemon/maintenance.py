@@ -14,15 +14,15 @@ from typing import TYPE_CHECKING, NoReturn
 
 from rucket.backup.cluster_backup import clear_scratch
 from rucket.backup.scheduled_backups import backup_job
-from rucket.cluster.absences import Absences
+from rucket.cluster.absences import DownNodeTracker
 from rucket.cluster.blobs.widening import WideningPolicy
 from rucket.cluster.fitting import FitOfBlobs
-from rucket.cluster.gc_watermark import floor_of_all
+from rucket.cluster.gc_watermark import cluster_watermark
 from rucket.daemon.index_repair import IndexRepair
-from rucket.daemon.membership.cluster_nodes import describe_itself, follow_nodes, read_cluster
-from rucket.daemon.membership.discovery import FoundCluster, follow_members
-from rucket.daemon.membership.failure_detection import OwnState, decide_who_is_out
-from rucket.daemon.membership.index_freshness import CurrentIndex
+from rucket.daemon.membership.cluster_nodes import follow_nodes, publish_node_settings, read_cluster
+from rucket.daemon.membership.discovery import DiscoveredCluster, follow_members
+from rucket.daemon.membership.failure_detection import OwnState, mark_nodes_out
+from rucket.daemon.membership.index_freshness import IndexFreshness
 from rucket.daemon.telemetry.span_export import trace_background_work
 from rucket.daemon.wiring.bucket_replication import build_replication
 from rucket.daemon.wiring.build import (
@@ -38,9 +38,9 @@ from rucket.daemon.wiring.checkpoints import build_checkpoints
 from rucket.daemon.wiring.job_resources import JobResources
 from rucket.daemon.wiring.regions import build_streams
 from rucket.daemon.wiring.replicas import build_absent_count, build_replica_repair, room_of
-from rucket.datadir.gc_lock import GarbageGate
+from rucket.datadir.gc_lock import GcLock
 from rucket.datadir.run_files import jobs_file
-from rucket.datadir.usage_counter import StoredCounter
+from rucket.datadir.usage_counter import UsageCounter
 from rucket.devices.node_devices import DeviceWatch
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.compaction import close_removed_segments
@@ -49,8 +49,8 @@ from rucket.jobs.garbage_age import watch_garbage
 from rucket.jobs.history import history_job
 from rucket.jobs.lifecycle import LifecyclePass
 from rucket.jobs.missed_deletions import MissedDeletions
-from rucket.jobs.reencoding import Refitting
-from rucket.jobs.runner import PassingTrouble, Runner, RunnerPorts
+from rucket.jobs.reencoding import ReencodeJob
+from rucket.jobs.runner import RateLimitedErrorReporter, Runner, RunnerPorts
 from rucket.jobs.stream_backlog import SILENCE_S
 from rucket.jobs.throttle import Throttle
 from rucket.model.errors import OperatingError
@@ -75,8 +75,8 @@ if TYPE_CHECKING:
     from rucket.jobs.runner import Job
     from rucket.jobs.stream_backlog import BacklogWatch
     from rucket.observe.repair_metrics import RepairMetrics
-    from rucket.ports.copies import Room
-    from rucket.store.index.row_stamps import RowStamps
+    from rucket.ports.copies import DiskUsage
+    from rucket.store.index.row_stamps import RowVersions
 
 REPAIR_RETRY_S = 5.0
 """The retry delay is short, even on a full disk, because data is at risk while replicas are
@@ -90,7 +90,7 @@ _logger = logging.getLogger(__name__)
 
 
 async def main(
-    settings: Settings, row_stamps: RowStamps, stop: StopSignal, notify_ready: NotifyReady
+    settings: Settings, row_stamps: RowVersions, stop: StopSignal, notify_ready: NotifyReady
 ) -> None:
     """Runs the jobs of this node until `stop`."""
     os.umask(0o077)
@@ -109,7 +109,7 @@ async def main(
     replication, backlogs = build_replication(settings, gateway, resources)
     streams = build_streams(settings, gateway, resources)
     backlogs += [each.backlog for each in streams]
-    current_index = CurrentIndex(gateway, partial(_refresh_nodes, parts))
+    current_index = IndexFreshness(gateway, partial(_refresh_nodes, parts))
     own, copies = parts.devices.blobs, None
     if cluster is not None:
         copies = build_replica_repair(
@@ -149,7 +149,7 @@ async def main(
         )
         jobs.append(missed.job())
         following = follow_nodes(parts.tasks, parts.index, cluster.settings, cluster.update)
-        description = describe_itself(gateway, parts.index, cluster.settings, copies.excess)
+        description = publish_node_settings(gateway, parts.index, cluster.settings, copies.excess)
         tasks += [
             spawn(current_index.watch(), "current-index"),
             spawn(following, "cluster-nodes"),
@@ -185,7 +185,7 @@ async def main(
     ]
     if traces is not None:
         tasks.append(parts.tasks.spawn(traces.run(), "traces"))
-    if isinstance(settings.cluster, FoundCluster):
+    if isinstance(settings.cluster, DiscoveredCluster):
         watch = follow_members(parts.tasks, settings.cluster.watch(), gateway.index)
         tasks.append(spawn(watch, "members"))
     notify_ready()
@@ -206,13 +206,15 @@ async def main(
 
 def _garbage(settings: Settings, parts: GatewayParts) -> Job:
     """Builds the garbage collection job, which is suspended during backups."""
-    gate = GarbageGate(settings.storage.directory.garbage_gate)
+    gate = GcLock(settings.storage.directory.garbage_gate)
     lowest_floor_hlc: Callable[[], int | None] = build_leases(settings).lowest_floor_hlc
     if parts.cluster is not None:
         # The limit also applies to a node that cannot be marked out, as in a three-node cluster.
         silence_s_max = min(settings.storage.garbage.reader_lease_s, settings.cluster.out_after_s)
         members = parts.cluster.members
-        lowest_floor_hlc = floor_of_all(lowest_floor_hlc, members, SystemClock(), silence_s_max)
+        lowest_floor_hlc = cluster_watermark(
+            lowest_floor_hlc, members, SystemClock(), silence_s_max
+        )
     collector = GarbageCollector(parts.gateway, lowest_floor_hlc)
 
     async def collect() -> int:
@@ -233,10 +235,10 @@ def _re_encoding(
     cluster, gateway = settings.cluster, parts.gateway
     fit = FitOfBlobs(parts.devices.blobs, members)
     widening = WideningPolicy(
-        members, cluster.redundancy, gateway.clock, cluster.out_after_s, _own_room(settings)
+        members, cluster.redundancy, gateway.clock, cluster.out_after_s, _local_usage(settings)
     )
     rate = cluster.repair_max_bytes_per_s
-    return Refitting(gateway, fit, metrics, rate, throttle, widening=widening).job()
+    return ReencodeJob(gateway, fit, metrics, rate, throttle, widening=widening).job()
 
 
 def _lifecycle(settings: Settings, parts: GatewayParts, streams: Sequence[StreamParts]) -> Job:
@@ -280,28 +282,28 @@ def _refresh_nodes(parts: GatewayParts) -> None:
 async def _decide_who_is_out(
     settings: Settings, parts: GatewayParts, members: Members, metrics: RepairMetrics
 ) -> None:
-    absences = Absences(settings.cluster.out_after_s, settings.cluster.repair_fill_max)
-    own = OwnState(_own_room(settings), parts.devices.blobs.accepts_copies, metrics)
-    await decide_who_is_out(parts.gateway, parts.index, members, absences, own)
+    absences = DownNodeTracker(settings.cluster.out_after_s, settings.cluster.repair_fill_max)
+    own = OwnState(_local_usage(settings), parts.devices.blobs.accepts_copies, metrics)
+    await mark_nodes_out(parts.gateway, parts.index, members, absences, own)
 
 
-def _own_room(settings: Settings) -> Callable[[], Room]:
+def _local_usage(settings: Settings) -> Callable[[], DiskUsage]:
     return partial(room_of, DeviceWatch(str(settings.storage.data_dir)))
 
 
 async def _watch_backlog(parts: GatewayParts, backlog: BacklogWatch) -> NoReturn:
     """Keeps the metrics of a stream's backlog current, even while the stream waits."""
-    trouble = PassingTrouble("backlog", parts.gateway.clock)
+    trouble = RateLimitedErrorReporter("backlog", parts.gateway.clock)
     while True:
         try:
             await backlog.look()
         except OperatingError as error:
-            trouble.tell(error)
+            trouble.report(error)
         await parts.tasks.sleep(SILENCE_S)
 
 
 def _serve_metrics(settings: Settings) -> MetricsServer:
-    stored = StoredMetrics(StoredCounter(str(settings.storage.data_dir)))
+    stored = StoredMetrics(UsageCounter(str(settings.storage.data_dir)))
     devices = DeviceMetrics(DeviceWatch(str(settings.storage.data_dir)))
     files = process_metrics(settings.storage.data_dir / METRICS_DIRECTORY)
     address = settings.metrics_address

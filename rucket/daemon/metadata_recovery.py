@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.cluster.consensus.journal import Journal
 from rucket.cluster.consensus.messages import Greeting, decode_envelopes, encode_envelope
-from rucket.cluster.log.consensus_state import ClusterMemory
+from rucket.cluster.log.consensus_state import ConsensusState
 from rucket.cluster.log.links import node_of
 from rucket.daemon.wiring.replicated_log import addresses_of, connect_members
 from rucket.datadir.damaged_metadata import note_damage, set_aside_before
@@ -44,7 +44,9 @@ _GREETING_S_MAX: Final = 5.0
 _logger = logging.getLogger(__name__)
 
 
-async def await_refill(settings: Settings, damage: DamagedMetadataError, stop: StopSignal) -> None:
+async def await_metadata_source(
+    settings: Settings, damage: DamagedMetadataError, stop: StopSignal
+) -> None:
     """Waits until corrupt metadata can be replaced, and then requests that it be set aside. Returns
     without a request if this node is not in a cluster or is stopping.
     """
@@ -100,7 +102,7 @@ def _read_journal(disk: Disk, directory: str) -> Journal | None:
         journal.load(entries)
     except CorruptionError:
         journal, is_damaged = Journal(), True
-    memory = ClusterMemory(disk, directory)
+    memory = ConsensusState(disk, directory)
     memory.load()
     had_data = is_damaged or memory.had_data or journal.members_at(journal.last_index)
     return journal if had_data else None

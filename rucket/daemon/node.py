@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.cluster.log.outage_reports import report_outages
 from rucket.daemon.membership.cluster_nodes import follow_nodes
-from rucket.daemon.membership.version_upgrade import NodeOfCluster, raise_alone, raise_with_others
-from rucket.daemon.metadata_recovery import await_refill
+from rucket.daemon.membership.version_upgrade import KnownVersions, raise_alone, raise_with_others
+from rucket.daemon.metadata_recovery import await_metadata_source
 from rucket.daemon.user_conversion import finish_user_conversion
 from rucket.daemon.wiring.build import NodeParts, build_node
 from rucket.datadir.damaged_metadata import (
@@ -31,7 +31,7 @@ from rucket.recovery.full_recovery import check_fully
 from rucket.runtime.system import SystemRandom
 from rucket.state.cluster_version import NEWEST, cluster_version
 from rucket.store.index.sqlite_index import SqliteIndexReader
-from rucket.store.index_flushing import flush_if_there_is_room, flush_often
+from rucket.store.index_flushing import flush_often, try_flush
 from rucket.store.reserve import watch_reserve
 from rucket.store.sync_strategy import SyncMode
 
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from rucket.daemon.child import NotifyReady, StopSignal
     from rucket.ports.index import IndexReader
     from rucket.ports.tasks import Tasks
-    from rucket.store.index.row_stamps import RowStamps
+    from rucket.store.index.row_stamps import RowVersions
 
 _HAND_OVER_ATTEMPTS_MAX: Final = 20
 _HAND_OVER_INTERVAL_S: Final = 0.05
@@ -52,20 +52,20 @@ _logger = logging.getLogger(__name__)
 
 
 async def main(
-    settings: Settings, row_stamps: RowStamps, stop: StopSignal, notify_ready: NotifyReady
+    settings: Settings, row_stamps: RowVersions, stop: StopSignal, notify_ready: NotifyReady
 ) -> None:
     """Serves the gateways until `stop`."""
     os.umask(0o077)
     try:
         await _serve(settings, row_stamps, stop, notify_ready)
     except DamagedMetadataError as error:
-        await await_refill(settings, error, stop)
+        await await_metadata_source(settings, error, stop)
         if not stop.is_set():
             raise
 
 
 async def _serve(
-    settings: Settings, row_stamps: RowStamps, stop: StopSignal, notify_ready: NotifyReady
+    settings: Settings, row_stamps: RowVersions, stop: StopSignal, notify_ready: NotifyReady
 ) -> None:
     node = build_node(settings, row_stamps)
     try:
@@ -92,7 +92,7 @@ async def _serve(
             await _hand_over(node.member.log)
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)
-        await flush_if_there_is_room(node.store)
+        await try_flush(node.store)
     finally:
         node.tasks.close()
         node.index.close()
@@ -194,7 +194,7 @@ async def _run(node: NodeParts, settings: Settings) -> None:
         jobs.append(_measure_quorum(node.tasks, member.log))
         version = node.directory.read_identity().announced_version
         name = settings.cluster.node_id
-        described = NodeOfCluster(name, member.log, member.versions, version)
+        described = KnownVersions(name, member.log, member.versions, version)
         jobs.append(raise_with_others(node.tasks, node.store, index, SystemRandom(), described))
     await asyncio.gather(*jobs)
 

@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.daemon.process_control import raise_open_files_limit
 from rucket.daemon.tls_certificate import load_certificate
-from rucket.datadir.key_registry import KeyRegister
+from rucket.datadir.key_registry import KeyRegistry
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import (
     ConfigurationError,
     OperatingError,
 )
-from rucket.net.certificate_dates import why_refused
+from rucket.net.certificate_dates import validity_problem
 from rucket.observe.log import get_logger
 from rucket.runtime.system import SystemClock
 
@@ -41,7 +41,7 @@ def check_encryption_keys(settings: Settings) -> None:
         ConfigurationError: a key is missing, or a file is unusable.
         OperatingError: the key registry cannot be read.
     """
-    register = KeyRegister(OsDisk(), settings.storage.directory.key_register)
+    register = KeyRegistry(OsDisk(), settings.storage.directory.key_register)
     register.check(settings.storage.encryption.key_ring())
     vault = settings.storage.encryption.vault
     if vault.key_service() is not None:
@@ -57,7 +57,7 @@ def list_master_key(settings: Settings) -> None:
     """
     ring = settings.storage.encryption.key_ring()
     if ring is not None:
-        register = KeyRegister(OsDisk(), settings.storage.directory.key_register)
+        register = KeyRegistry(OsDisk(), settings.storage.directory.key_register)
         register.add(ring.active.key_id, SystemClock().wall_ms())
 
 
@@ -143,7 +143,7 @@ def check_tls(settings: Settings) -> None:
     certificate, key = settings.server.tls_cert, settings.server.tls_key
     if certificate is not None and key is not None:
         load_certificate(certificate, key)
-        if reason := why_refused(certificate, SystemClock().wall_ms()):
+        if reason := validity_problem(certificate, SystemClock().wall_ms()):
             _log.warning(
                 "clients will reject the certificate: renew it (no restart is needed)",
                 tls_cert=str(certificate),

@@ -29,7 +29,7 @@ from rucket.daemon.process_control import (
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from rucket.daemon.child import ChildOrder
+    from rucket.daemon.child import ChildSpec
 
 _READ_SIZE_BYTES: Final = 4096
 _READS_MAX: Final = 16
@@ -40,18 +40,18 @@ _COLLECTOR_THRESHOLDS: Final = (10_000, 20, 20)
 def prepare_children(modules: Iterable[str]) -> None:
     """Prepares this process for forking children.
 
-    The children inherit the imported modules, the memory tuning of `spare_memory`, and an
+    The children inherit the imported modules, the memory tuning of `tune_memory`, and an
     environment from which the settings have been removed.
     """
     forget_variables(ENVIRONMENT_PREFIX)
     gc.disable()  # the collector would repeatedly scan all modules during the imports
     for module in modules:
         importlib.import_module(module)
-    spare_memory()
+    tune_memory()
     gc.enable()
 
 
-def spare_memory() -> None:
+def tune_memory() -> None:
     """Reduces memory management overhead in this process and its children. Call after all imports.
 
     glibc is configured to keep freed memory. Imported modules are frozen, because the cyclic
@@ -80,7 +80,7 @@ class ChildProcess:
         OSError: the system lacks the resources for another process.
     """
 
-    def __init__(self, order: ChildOrder, held_descriptor: int) -> None:
+    def __init__(self, order: ChildSpec, held_descriptor: int) -> None:
         supervisor_pid = os.getpid()
         self.output_descriptor, to_supervisor = os.pipe()
         # Block signals until the child has reset its handlers. Otherwise, a signal to the child
@@ -138,7 +138,7 @@ class ChildProcess:
 
 
 def _live(
-    order: ChildOrder,
+    order: ChildSpec,
     supervisor_pid: int,
     signal_mask: set[int | signal.Signals],
     to_supervisor: int,

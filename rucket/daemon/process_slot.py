@@ -9,7 +9,7 @@ from rucket.daemon.handshake import READY, REFUSED, STOP_SIGNAL, ExitCode
 from rucket.daemon.process import ChildProcess
 
 if TYPE_CHECKING:
-    from rucket.daemon.child import ChildOrder
+    from rucket.daemon.child import ChildSpec
 
 EARLY_S: Final = 10.0
 """A process that exits within this time of starting is restarted only after a delay."""
@@ -51,7 +51,7 @@ class ProcessSlot:
         early_ends: the number of consecutive processes that exited soon after starting.
     """
 
-    def __init__(self, order: ChildOrder, held_descriptor: int) -> None:
+    def __init__(self, order: ChildSpec, held_descriptor: int) -> None:
         self.role = order.role
         self.name = order.name
         self.process: ChildProcess | None = None
@@ -101,6 +101,6 @@ class ProcessSlot:
         self.start_at = now + restart_pause_s(self.early_ends)
 
 
-def ended_well(code: int) -> bool:
+def exited_cleanly(code: int) -> bool:
     """Whether a process obeyed a stop request, either by draining or by dying during startup."""
     return code in {ExitCode.DRAINED, -STOP_SIGNAL, -signal.SIGTERM}

@@ -26,7 +26,7 @@ longer than the time allowed for requests in flight (`ServerSettings.gateway_dra
 KILL_WAIT_S: Final = 5.0
 """A process that survives SIGKILL for this long is blocked on a device and is abandoned."""
 
-SAME_WISH_S: Final = 1.0
+DUPLICATE_SIGNAL_S: Final = 1.0
 """A second signal within this time is treated as a duplicate. ``timeout`` signals the server and
 then its whole process group.
 """
@@ -45,7 +45,7 @@ class Shutdown:
         self._slots = slots
         self._clock = clock
         self._timeout_s = timeout_s
-        self._may_hurry_at = clock.monotonic_s() + SAME_WISH_S
+        self._may_hurry_at = clock.monotonic_s() + DUPLICATE_SIGNAL_S
         self._give_up_at = clock.monotonic_s() + timeout_s + KILL_WAIT_S
         self._stage = -1
         self._stage_ends_at = 0.0

@@ -26,15 +26,15 @@ import socket
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, Final
 
-from rucket.daemon.child import ChildOrder
+from rucket.daemon.child import ChildSpec
 from rucket.daemon.handshake import FINAL_EXIT_CODES, ExitCode
 from rucket.daemon.process import prepare_children
-from rucket.daemon.process_slot import ProcessSlot, describe_exit, ended_well
+from rucket.daemon.process_slot import ProcessSlot, describe_exit, exited_cleanly
 from rucket.daemon.shutdown import Shutdown
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.observe.log import get_logger
 from rucket.observe.metric_directory import DIRECTORY, empty_metric_directory, forget_process
-from rucket.store.index.row_stamps import SIZE_BYTES, RowStamps
+from rucket.store.index.row_stamps import SIZE_BYTES, RowVersions
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -84,9 +84,9 @@ class Supervisor:
         )
         workers = [("gateway", f"gateway-{number}") for number in range(settings.server.workers)]
         metrics_directory = str(self._metrics_directory or "")
-        row_stamps = RowStamps(mmap.mmap(-1, SIZE_BYTES))  # shared by all forked children
+        row_stamps = RowVersions(mmap.mmap(-1, SIZE_BYTES))  # shared by all forked children
         orders = [
-            ChildOrder(role_modules[role], role, name, settings, row_stamps, metrics_directory)
+            ChildSpec(role_modules[role], role, name, settings, row_stamps, metrics_directory)
             for role, name in (("node", "node"), *workers, ("maintenance", "maintenance"))
         ]
         self._modules = role_modules.values()
@@ -207,7 +207,7 @@ class Supervisor:
         """Handles a process exit by scheduling a restart or stopping the server."""
         slot.leave(self._clock.monotonic_s())
         if self._shutdown is not None:
-            if not ended_well(code):
+            if not exited_cleanly(code):
                 self._ended_badly = True
                 _log.warning(
                     "a process did not shut down cleanly", place=slot.name, how=describe_exit(code)

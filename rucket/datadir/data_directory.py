@@ -48,7 +48,7 @@ from rucket.model.errors import (
 )
 from rucket.model.formats import unknown_format
 from rucket.state.cluster_version import NEWEST, OLDEST
-from rucket.store.blobs.device_preparation import DevicePlaces
+from rucket.store.blobs.device_preparation import DevicePaths
 from rucket.store.small_documents import make_small_file, read_small_file, replace_small_file
 
 if TYPE_CHECKING:
@@ -117,7 +117,7 @@ class DataDirectory:
         self.seed = posixpath.join(root, "seed")
         self.index = posixpath.join(root, "index", "index.db")
         self.checkpoints = posixpath.join(root, "checkpoints")
-        self.devices = DevicePlaces(
+        self.devices = DevicePaths(
             root,
             registry=posixpath.join(root, "devices.json"),
             marks=posixpath.join(root, "run", "devices"),

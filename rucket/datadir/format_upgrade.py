@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
 
 
-class FormatRaiser:
+class FormatUpgrader:
     """Checks the cluster version before rows are committed, so that earlier releases refuse the
     directory before it contains data that they cannot read.
     """

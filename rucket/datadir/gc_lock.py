@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 LOCK: Final = "LOCK"
 
 
-class GarbageGate:
+class GcLock:
     """The garbage collection lock of a data directory.
 
     Args:

@@ -73,7 +73,7 @@ def decode_register(text: bytes, name: str) -> tuple[RegisteredKey, ...]:
     return keys
 
 
-class KeyRegister:
+class KeyRegistry:
     """Reads and updates the key registry file. All methods block."""
 
     def __init__(self, disk: Disk, path: str) -> None:

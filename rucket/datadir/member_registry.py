@@ -39,7 +39,7 @@ MEMBERS: Final = DocumentFormat[dict[str, BindAddress]](
 )
 
 
-class MemberRegister:
+class MemberRegistry:
     """Reads and writes the node registry file. All methods block."""
 
     def __init__(self, disk: Disk, path: str) -> None:

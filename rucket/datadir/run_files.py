@@ -77,7 +77,7 @@ def jobs_file(directory: DataDirectory) -> RunFile[tuple[JobStatus, ...]]:
     return RunFile(directory.jobs, tuple[JobStatus, ...], ())
 
 
-class JobsOfNodes(Jobs):
+class ClusterJobs(Jobs):
     """Implements the `Jobs` port.
 
     Args:

@@ -13,7 +13,7 @@ from rucket.store.index.sqlite_index import SqliteIndexReader
 _ROWS_PER_SCAN = 1000
 
 
-class StoredCounter:
+class UsageCounter:
     """Counts stored objects and bytes. Uses its own index connection, because it runs on the
     metrics thread.
     """

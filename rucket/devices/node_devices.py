@@ -24,9 +24,9 @@ from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
 from rucket.store.blobs.blob_ids import packed_id_prefix
 from rucket.store.blobs.device_blobs import DeviceBlobs
-from rucket.store.blobs.device_marks import DeviceMarks, Mark
+from rucket.store.blobs.device_marks import DeviceFlag, DeviceFlags
 from rucket.store.blobs.device_preparation import (
-    NodeOfDevices,
+    DeviceOwner,
     check_devices,
     note_drained,
     prepare_devices,
@@ -36,7 +36,7 @@ from rucket.store.blobs.device_records import IDENTITY_NAME, DeviceUse, KnownDev
 from rucket.store.blobs.draining import DeviceDrain
 from rucket.store.blobs.file_blobs import FileBlobs
 from rucket.store.blobs.forgotten_blobs import ForgottenBlobs
-from rucket.store.blobs.late_sync import LateSync
+from rucket.store.blobs.late_sync import DeferredSync
 from rucket.store.blobs.node_blobs import BlobDevice, NodeBlobs
 from rucket.store.blobs.packed.packed_blobs import PackedBlobs
 from rucket.store.blobs.packed.segment_writer import WriterPorts
@@ -101,7 +101,7 @@ def prepare_node_devices(storage: StorageSettings) -> None:
                 "mounted there, so it is not used. Remove it from storage.devices",
                 device.path,
             )
-    node = NodeOfDevices(
+    node = DeviceOwner(
         identity.node_id,
         lambda known: open_device(known.number, known.path, storage.packed).prepare(),
     )
@@ -149,7 +149,7 @@ def open_device(
     number: int,
     path: str,
     packed: PackedSettings | None = None,
-    late: LateSync | None = None,
+    late: DeferredSync | None = None,
     is_kept_here: Callable[[bytes], bool] | None = None,
 ) -> DeviceBlobs:
     """Builds a device's blob store without any I/O. See `draw_token` for `is_kept_here`."""
@@ -168,15 +168,15 @@ def open_device(
 
 
 def _late_sync(
-    sync: SyncStrategy, marks: DeviceMarks, known: KnownDevice, metrics: UnsyncedMetrics
-) -> LateSync:
+    sync: SyncStrategy, marks: DeviceFlags, known: KnownDevice, metrics: UnsyncedMetrics
+) -> DeferredSync:
     """Builds the background syncer for a device with deferred syncs."""
 
     def failed(error: OperatingError) -> None:
-        marks.put_up(known.number, Mark.FAILED, known.path, str(error))
+        marks.put_up(known.number, DeviceFlag.FAILED, known.path, str(error))
 
     observer = metrics.of_device(known.number)
-    return LateSync(OsDisk(), sync, SystemClock(), SystemThreads(), failed, observer)
+    return DeferredSync(OsDisk(), sync, SystemClock(), SystemThreads(), failed, observer)
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,10 +193,10 @@ class NodeDevices:
     quarantine: NodeQuarantine
     quarantine_directories: dict[int, str]
     forgotten: tuple[ForgottenBlobs, ...]
-    marks: DeviceMarks
+    marks: DeviceFlags
     draining: tuple[KnownDevice, ...]
 
-    def late_syncs(self) -> dict[int, LateSync]:
+    def late_syncs(self) -> dict[int, DeferredSync]:
         """Returns the syncer of each device with deferred syncs, by device number."""
         return {
             number: blobs.late for number, blobs in self.by_number.items() if blobs.late is not None
@@ -240,22 +240,22 @@ async def watch_devices(
         await tasks.sleep(_WATCH_INTERVAL_S)
 
 
-class CompactionOfDevice(Compaction):
+class DeviceCompaction(Compaction):
     """A `Compaction` that skips its device while the device is not writable."""
 
-    def __init__(self, compaction: Compaction, marks: DeviceMarks, number: int) -> None:
+    def __init__(self, compaction: Compaction, marks: DeviceFlags, number: int) -> None:
         self._compaction = compaction
         self._marks = marks
         self._number = number
 
     @override
     def step(self) -> int:
-        if any(self._marks.has(self._number, mark) for mark in Mark):
+        if any(self._marks.has(self._number, mark) for mark in DeviceFlag):
             return 0
         return self._compaction.step()
 
 
-class DrainOfDevice:
+class DeviceDrainer:
     """Drains a device, or copies its blobs if it has become read-only. Records once that the device
     can be removed.
     """
@@ -286,9 +286,9 @@ class DrainOfDevice:
     def step(self) -> int:
         """See `DeviceDrain.step` and `DeviceRescue.step`."""
         number = self._device.number
-        if self._marks.has(number, Mark.LOST):
+        if self._marks.has(number, DeviceFlag.LOST):
             return 0
-        is_failed = self._marks.has(number, Mark.FAILED)
+        is_failed = self._marks.has(number, DeviceFlag.FAILED)
         size_bytes = self._rescue.step() if is_failed else self._drain.step()
         if (self._drain.is_empty or self._rescue.is_complete) and not self._is_noted:
             note_drained(OsDisk(), self._directory.devices, number)
@@ -330,7 +330,7 @@ def open_node_devices(
     devices: list[BlobDevice] = []
     by_number: dict[int, DeviceBlobs] = {}
     directories: dict[int, str] = {}
-    marks = DeviceMarks(disk, directory.devices.marks, is_reader=storage is None)
+    marks = DeviceFlags(disk, directory.devices.marks, is_reader=storage is None)
     unsynced = None if sync.is_always else UnsyncedMetrics()
     registry = read_registry(disk, directory.devices)
     drained = [known.number for known in registry if known.was_drained and not known.is_forgotten]
@@ -410,7 +410,7 @@ class DeviceWatch:
     def __init__(self, data_dir: str) -> None:
         self._disk = OsDisk()
         self._places = DataDirectory(data_dir, self._disk).devices
-        self._marks = DeviceMarks(self._disk, self._places.marks)
+        self._marks = DeviceFlags(self._disk, self._places.marks)
 
     def __call__(self) -> Sequence[DeviceView]:
         """All devices, by number."""
@@ -427,9 +427,9 @@ class DeviceWatch:
         return self._look(number, known.path, _STATES[known.use])
 
     def _look(self, number: int, path: str, state: DeviceState) -> DeviceView:
-        if self._marks.has(number, Mark.LOST):
+        if self._marks.has(number, DeviceFlag.LOST):
             return DeviceView(number, path, DeviceState.LOST)
-        if self._marks.has(number, Mark.FAILED) and state is not DeviceState.DRAINED:
+        if self._marks.has(number, DeviceFlag.FAILED) and state is not DeviceState.DRAINED:
             state = DeviceState.FAILED
         try:
             free_bytes = self._disk.free_bytes(path)

@@ -22,7 +22,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
-from rucket.jobs.runner import Job, Turn
+from rucket.jobs.runner import Job, StepResult
 from rucket.model.configurations import (
     LOGGING,
     BucketLoggingStatus,
@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
     from rucket.observe.job_metrics import AccessLogMetrics
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 _INTERVAL_S: Final = 1.0
 _RETRY_S: Final = 10.0
@@ -67,7 +67,7 @@ _LINE: Final = re.compile(
 _logger = logging.getLogger(__name__)
 
 
-class LogSpool(Protocol):
+class SpooledAccessLogs(Protocol):
     """The spool of log lines that gateways have written. All calls block."""
 
     def finished(self) -> Sequence[str]:
@@ -95,10 +95,12 @@ class _Group(NamedTuple):
     day: str = ""
 
 
-class LogDelivery:
+class AccessLogDelivery:
     """Delivers completed spool files in order."""
 
-    def __init__(self, gateway: Gateway, spool: LogSpool, observer: AccessLogMetrics) -> None:
+    def __init__(
+        self, gateway: ServiceContext, spool: SpooledAccessLogs, observer: AccessLogMetrics
+    ) -> None:
         self._gateway = gateway
         self._spool = spool
         self._observer = observer
@@ -108,9 +110,9 @@ class LogDelivery:
     def job(self) -> Job:
         """Returns the access log delivery job."""
 
-        async def deliver() -> Turn:
+        async def deliver() -> StepResult:
             await self.step()
-            return Turn(_INTERVAL_S)
+            return StepResult(_INTERVAL_S)
 
         return Job(name=JobName.ACCESS_LOGS, step=deliver, retry_s=_RETRY_S)
 
@@ -208,7 +210,11 @@ class _Document(NoBody):
 
 
 def _request_delivery(
-    snapshot: Snapshot, gateway: Gateway, source: BucketInfo, enabled: LoggingEnabled, day: str
+    snapshot: Snapshot,
+    gateway: ServiceContext,
+    source: BucketInfo,
+    enabled: LoggingEnabled,
+    day: str,
 ) -> tuple[S3Request, BucketInfo]:
     """Builds and authorizes the log delivery request. Returns the request and the target bucket.
 
@@ -250,7 +256,7 @@ def _request_delivery(
 
 
 def _key(
-    gateway: Gateway, source: BucketInfo, account_id: str, enabled: LoggingEnabled, day: str
+    gateway: ServiceContext, source: BucketInfo, account_id: str, enabled: LoggingEnabled, day: str
 ) -> str:
     moment = datetime.fromtimestamp(gateway.clock.wall_ms() / 1000, UTC)
     unique = gateway.random.token_bytes(_UNIQUE_SIZE_BYTES).hex().upper()

@@ -65,13 +65,13 @@ class BackupSchedule:
         return Job(
             name=JobName.BACKUP,
             step=paced(self.step),
-            is_leaders=True,
+            leader_only=True,
             retry_s=retry_s,
             after_damage_s=retry_s,
-            hurry=self.hurry,
+            run_now=self.run_now,
         )
 
-    def hurry(self) -> None:
+    def run_now(self) -> None:
         """Forces the next step to create a backup, even if none is due."""
         self._is_wanted = True
         self._failure_count = 0

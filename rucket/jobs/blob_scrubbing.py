@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from rucket.jobs.row_scrubbing import OPEN_COST_BYTES
-from rucket.jobs.scrub_findings import Finding, FindingKind, Portion
+from rucket.jobs.scrub_findings import Finding, FindingKind, ScrubStepResult
 from rucket.model.errors import (
     CorruptionError,
     DeviceError,
@@ -51,7 +51,7 @@ def first_blob_of(index: IndexReader, share: float) -> bytes:
     return prefixes[int(number)] + int(rest * (1 << 32)).to_bytes(4, "big")
 
 
-def scrub_blobs(index: IndexReader, blobs: BlobSource, cursor: ScrubCursor) -> Portion:
+def scrub_blobs(index: IndexReader, blobs: BlobSource, cursor: ScrubCursor) -> ScrubStepResult:
     """Verifies the next few blobs, or part of a large blob, starting at the cursor.
 
     The scan starts at `ScrubCursor.first_blob` and wraps around to cover the earlier blobs.
@@ -60,7 +60,7 @@ def scrub_blobs(index: IndexReader, blobs: BlobSource, cursor: ScrubCursor) -> P
     with index.snapshot() as snapshot:
         # The row scrub reports damaged rows. Here, a damaged row only shortens the list.
         read = read_rows(snapshot, Table.BLOB_REFERENCES, cursor.position, stop, BLOBS_PER_STEP)
-    portion = Portion(cursor)
+    portion = ScrubStepResult(cursor)
     for key, _ in read.rows:
         offset = cursor.offset_bytes if key == cursor.position else 0
         done = _verify_some(index, blobs, BlobId(key), offset, portion)
@@ -99,7 +99,7 @@ def verify_blob(reader: BlobReader, start: int, stop: int) -> None:
 
 
 def _verify_some(
-    index: IndexReader, blobs: BlobSource, blob_id: BlobId, offset: int, portion: Portion
+    index: IndexReader, blobs: BlobSource, blob_id: BlobId, offset: int, portion: ScrubStepResult
 ) -> int | None:
     """Verifies a blob from `offset`, up to the size limit of a step.
 
@@ -128,7 +128,7 @@ class _Seen:
     detail: str = ""
 
 
-def _read(blobs: BlobSource, blob_id: BlobId, offset: int, portion: Portion) -> _Seen:
+def _read(blobs: BlobSource, blob_id: BlobId, offset: int, portion: ScrubStepResult) -> _Seen:
     portion.cost_bytes += OPEN_COST_BYTES
     try:
         with closing(blobs.open(blob_id)) as reader:

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from rucket.jobs.log_follower import LogFollower, Records
     from rucket.observe.job_metrics import EventMetrics
     from rucket.ports.tasks import Tasks
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.state.events import Event
 
 STREAM: Final = "events"
@@ -85,7 +85,7 @@ class EventDelivery:
         return Job(
             name=JobName.EVENTS,
             step=while_found(poll_interval_s, self.step),
-            is_leaders=True,
+            leader_only=True,
             retry_s=_RETRY_S_MIN,
             retry_s_max=_RETRY_S_MAX,
             prepare=prepare,
@@ -151,7 +151,7 @@ class EventDelivery:
         )
 
 
-def end_of_events_job(gateway: Gateway) -> Job:
+def end_of_events_job(gateway: ServiceContext) -> Job:
     """Returns a job that stops retaining the log for events after events are disabled.
 
     In a cluster, the job first waits, because new settings reach the nodes in a rolling restart.
@@ -164,7 +164,7 @@ def end_of_events_job(gateway: Gateway) -> Job:
     return Job(
         name=JobName.EVENTS,
         step=every(_END_AFTER_S, end),
-        is_leaders=True,
+        leader_only=True,
         first_pause_s=0.0 if gateway.cluster is None else _END_AFTER_S,
         retry_s=_RETRY_S_MAX,
     )

@@ -37,7 +37,7 @@ from rucket.state.rules.abandoned_blobs import ABANDONS_BLOBS
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 _BATCH = 500
 _LISTED_BATCH = 4000
@@ -61,13 +61,13 @@ def garbage_job(
         name=JobName.GARBAGE,
         step=while_found(interval_s, collect),
         unit="blobs",
-        is_leaders=True,
+        leader_only=True,
         retry_s=interval_s,
         leader_look_s=interval_s,
     )
 
 
-def orphans_job(gateway: Gateway) -> Job:
+def orphans_job(gateway: ServiceContext) -> Job:
     """Returns the job that removes this node's orphan blobs."""
     return Job(
         name=JobName.ORPHANS,
@@ -90,7 +90,7 @@ class GarbageCollector:
             none (`rucket.service.open_readers`). Blocks.
     """
 
-    def __init__(self, gateway: Gateway, lowest_floor_hlc: Callable[[], int | None]) -> None:
+    def __init__(self, gateway: ServiceContext, lowest_floor_hlc: Callable[[], int | None]) -> None:
         self._gateway = gateway
         self._lowest_floor_hlc = lowest_floor_hlc
         self._horizon_hlc = 0
@@ -146,7 +146,7 @@ class GarbageCollector:
         return removed
 
 
-async def _remove(gateway: Gateway, permit: removal.Permit) -> int:
+async def _remove(gateway: ServiceContext, permit: removal.Permit) -> int:
     """Removes garbage from the devices that respond. Returns the number of blobs removed."""
     # A power failure must not restore rows that reference these blobs.
     await gateway.commits.sync()
@@ -165,7 +165,7 @@ async def _remove(gateway: Gateway, permit: removal.Permit) -> int:
     return len(removed)
 
 
-async def remove_orphans(gateway: Gateway, candidates_max: int = CANDIDATES_MAX) -> int:
+async def remove_orphans(gateway: ServiceContext, candidates_max: int = CANDIDATES_MAX) -> int:
     """Scans this node's blobs once and deletes the local copies of orphans.
 
     Nothing is deleted before cluster version 4, because older nodes would accept a late commit.
@@ -200,19 +200,19 @@ async def remove_orphans(gateway: Gateway, candidates_max: int = CANDIDATES_MAX)
     return removed
 
 
-async def _catch_up(gateway: Gateway) -> None:
+async def _catch_up(gateway: ServiceContext) -> None:
     """Waits until the index has caught up, so that it includes references committed elsewhere."""
     if gateway.cluster is not None:
         await gateway.cluster.read_barrier()
 
 
-def _uncounted(gateway: Gateway, blob_ids: Sequence[BlobId]) -> list[BlobId]:
+def _uncounted(gateway: ServiceContext, blob_ids: Sequence[BlobId]) -> list[BlobId]:
     """Returns the blobs that have no reference count and are not on the garbage list."""
     with gateway.index.snapshot() as snapshot:
         return [blob_id for blob_id in blob_ids if removal.is_unknown(snapshot, blob_id)]
 
 
-async def _remove_unnamed(gateway: Gateway, blob_ids: Sequence[BlobId]) -> int:
+async def _remove_unnamed(gateway: ServiceContext, blob_ids: Sequence[BlobId]) -> int:
     """Removes the blobs that no row references. Removes nothing if any row is unreadable."""
     search = BlobUserSearch(gateway.index, blob_ids)
     while not search.is_complete:
@@ -241,7 +241,7 @@ async def _remove_unnamed(gateway: Gateway, blob_ids: Sequence[BlobId]) -> int:
     return removed
 
 
-async def _abandon(gateway: Gateway, blob_ids: Sequence[BlobId]) -> int:
+async def _abandon(gateway: ServiceContext, blob_ids: Sequence[BlobId]) -> int:
     """Bars the blobs from being committed, then deletes those that were not committed before."""
     command = AbandonBlobs(new_commit_id(gateway), tuple(blob_ids))
     outcome = committed(await gateway.commits.commit(command))
@@ -252,7 +252,7 @@ async def _abandon(gateway: Gateway, blob_ids: Sequence[BlobId]) -> int:
     return len(permit.blob_ids)
 
 
-async def clear_leftovers(gateway: Gateway) -> int:
+async def clear_leftovers(gateway: ServiceContext) -> int:
     """Commits a batch of deferred deletions (`rucket.state.deferred_deletions`).
 
     Returns:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NoReturn
 
-from rucket.jobs.runner import PassingTrouble
+from rucket.jobs.runner import RateLimitedErrorReporter
 from rucket.model.errors import OperatingError
 from rucket.model.hlc import physical_ms_of
 from rucket.ports.index import Table
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rucket.observe.job_metrics import GarbageMetrics
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 INTERVAL_S: Final = 5.0
 
@@ -27,7 +27,7 @@ _SCAN_PAUSE_S: Final = 0.05
 _MS_PER_S: Final = 1000
 
 
-async def measure_garbage(gateway: Gateway) -> tuple[int, float]:
+async def measure_garbage(gateway: ServiceContext) -> tuple[int, float]:
     """Returns the number of garbage blobs and the age of the oldest in seconds (0 if none)."""
     count, position = 0, b""
     oldest_ms = now_ms = gateway.clock.wall_ms()
@@ -43,10 +43,10 @@ async def measure_garbage(gateway: Gateway) -> tuple[int, float]:
 
 
 async def watch_garbage(
-    gateway: Gateway, metrics: GarbageMetrics, is_current: Callable[[], bool]
+    gateway: ServiceContext, metrics: GarbageMetrics, is_current: Callable[[], bool]
 ) -> NoReturn:
     """Keeps the metrics up to date. They are NaN while this node's index is not current."""
-    trouble = PassingTrouble("garbage metrics", gateway.clock)
+    trouble = RateLimitedErrorReporter("garbage metrics", gateway.clock)
     while True:
         try:
             if gateway.cluster is None or is_current():
@@ -55,5 +55,5 @@ async def watch_garbage(
                 metrics.unknown()
         except OperatingError as error:
             metrics.unknown()
-            trouble.tell(error)
+            trouble.report(error)
         await gateway.tasks.sleep(INTERVAL_S)

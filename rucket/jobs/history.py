@@ -8,7 +8,7 @@ from rucket.jobs.runner import Job, every
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 from rucket.service.commits import new_commit_id
-from rucket.service.geo.watermarks import told_by_all
+from rucket.service.geo.watermarks import replicated_by_all
 from rucket.state.commands import AbortMultipartUpload, ForgetHistory, ForgottenRow
 from rucket.state.rows import (
     CONFLICT,
@@ -23,7 +23,7 @@ from rucket.state.rows import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 TOMBSTONE_MS_MIN: Final = 24 * 60 * 60 * 1000
 """Minimum tombstone age. Changes in flight when the last region learned of a delete arrive by
@@ -37,7 +37,7 @@ _INTERVAL_S: Final = 60 * 60.0
 _ROWS_PER_STEP: Final = 1000
 
 
-def history_job(gateway: Gateway, conflict_ms: int, interval_s: float = _INTERVAL_S) -> Job:
+def history_job(gateway: ServiceContext, conflict_ms: int, interval_s: float = _INTERVAL_S) -> Job:
     """Returns the job that expires replication history. See `forget_old_history` for
     `conflict_ms`.
     """
@@ -50,7 +50,7 @@ def history_job(gateway: Gateway, conflict_ms: int, interval_s: float = _INTERVA
         name=JobName.HISTORY,
         step=every(interval_s, forget),
         unit="rows",
-        is_leaders=True,
+        leader_only=True,
         first_pause_s=interval_s,
         retry_s=interval_s,
         after_damage_s=interval_s,
@@ -58,7 +58,7 @@ def history_job(gateway: Gateway, conflict_ms: int, interval_s: float = _INTERVA
     )
 
 
-async def forget_old_history(gateway: Gateway, conflict_ms: int) -> int:
+async def forget_old_history(gateway: ServiceContext, conflict_ms: int) -> int:
     """Removes expired conflicts, and tombstones of versions that no region can still send.
 
     Returns the number of rows removed.
@@ -68,7 +68,7 @@ async def forget_old_history(gateway: Gateway, conflict_ms: int) -> int:
     """
     now_ms = gateway.clock.wall_ms()
     with gateway.index.snapshot() as snapshot:
-        told_hlc = told_by_all(snapshot, gateway.settings.other_regions)
+        told_hlc = replicated_by_all(snapshot, gateway.settings.other_regions)
     kept_hlc = (now_ms - conflict_ms) << 16
     arrived_hlc = (now_ms - TOMBSTONE_MS_MIN) << 16
 
@@ -86,7 +86,9 @@ async def forget_old_history(gateway: Gateway, conflict_ms: int) -> int:
     )
 
 
-async def _forget(gateway: Gateway, table: Table, when_noted: Callable[[bytes], int | None]) -> int:
+async def _forget(
+    gateway: ServiceContext, table: Table, when_noted: Callable[[bytes], int | None]
+) -> int:
     """Removes the rows of a table for which `when_noted` returns a timestamp."""
     count = 0
     start = b""
@@ -106,7 +108,7 @@ async def _forget(gateway: Gateway, table: Table, when_noted: Callable[[bytes], 
         await gateway.tasks.sleep(0)
 
 
-async def forget_abandoned_uploads(gateway: Gateway) -> int:
+async def forget_abandoned_uploads(gateway: ServiceContext) -> int:
     """Aborts long-stalled transfers of large versions and returns their number."""
     newest_ms = gateway.clock.wall_ms() - _ABANDONED_AFTER_MS
     prefix = bucket_prefix(TRANSFERS_ID)

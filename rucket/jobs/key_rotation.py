@@ -14,7 +14,7 @@ import logging
 import math
 from typing import TYPE_CHECKING, Final
 
-from rucket.jobs.runner import Job, Turn
+from rucket.jobs.runner import Job, StepResult
 from rucket.model.encryption import SSE_S3, decode_encryption_record
 from rucket.model.errors import (
     CorruptionError,
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from rucket.model.records import Record
     from rucket.observe.job_metrics import RotationMetrics
     from rucket.service.encryption.key_ring import KeyRing
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 ROWS_PER_STEP: Final = 500
 REWRAPS_IN_FLIGHT_MAX: Final = 32
@@ -61,7 +61,7 @@ class KeyRotation:
         unreadable_count: Number of damaged or unreadable rows, which may still use a previous key.
     """
 
-    def __init__(self, gateway: Gateway, ring: KeyRing, observer: RotationMetrics) -> None:
+    def __init__(self, gateway: ServiceContext, ring: KeyRing, observer: RotationMetrics) -> None:
         self._gateway = gateway
         self._ring = ring
         self._observer = observer
@@ -90,11 +90,11 @@ class KeyRotation:
             "key rotation: rewrapping the data keys under %s with the active master key", names
         )
 
-        async def rotate() -> Turn:
+        async def rotate() -> StepResult:
             if not self.is_complete:
                 before = self.rewrapped_count
                 pause_s = await self.step()
-                return Turn(pause_s, self.rewrapped_count - before)
+                return StepResult(pause_s, self.rewrapped_count - before)
             if self.unreadable_count:
                 _logger.error(
                     "key rotation: %d rows could not be read, so that %s must stay configured. Run "
@@ -102,7 +102,7 @@ class KeyRotation:
                     self.unreadable_count,
                     names,
                 )
-                return Turn(math.inf)
+                return StepResult(math.inf)
             await self._gateway.tasks.run_blocking(forget_keys, previous_key_ids)
             _logger.info(
                 "key rotation: done, %d of %d rows were updated, and nothing is encrypted under "
@@ -112,7 +112,7 @@ class KeyRotation:
                 self.row_count,
                 names,
             )
-            return Turn(math.inf)
+            return StepResult(math.inf)
 
         return Job(
             name=JobName.KEY_ROTATION,

@@ -25,7 +25,7 @@ from rucket.model.dates import parse_iso8601
 from rucket.model.errors import CorruptionError, OperatingError, S3Error
 from rucket.model.hlc import physical_ms_of
 from rucket.model.replication import REPLICATION
-from rucket.model.storage_classes import CLASSES_BY_COLDNESS, may_cool
+from rucket.model.storage_classes import CLASSES_BY_COLDNESS, may_transition
 from rucket.ports.jobs import JobName
 from rucket.service.bucket_replication.status import (
     awaits_replication,
@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from rucket.model.configurations import LifecycleRule
     from rucket.model.records import BucketInfo
     from rucket.observe.job_metrics import LifecycleMetrics
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 ACTIONS_IN_FLIGHT_MAX = 32
 
@@ -75,7 +75,7 @@ class LifecyclePass:
 
     def __init__(
         self,
-        gateway: Gateway,
+        gateway: ServiceContext,
         observer: LifecycleMetrics,
         day_ms: int = DAY_MS,
         replicated_by: Callable[[str], Mapping[str, int] | None] = lambda _: None,
@@ -91,7 +91,7 @@ class LifecyclePass:
             name=JobName.LIFECYCLE,
             step=every(interval_s, self.run),
             unit="objects and uploads",
-            is_leaders=True,
+            leader_only=True,
             retry_s=interval_s,
             after_damage_s=interval_s,
             leader_look_s=interval_s,
@@ -271,7 +271,7 @@ class LifecyclePass:
                 ]
         # A rule may refer to an archive class that is no longer offered.
         offered = (each for each in due if self._gateway.settings.offers(each))
-        colder = (each for each in offered if may_cool(now_in, each))
+        colder = (each for each in offered if may_transition(now_in, each))
         return max(colder, key=CLASSES_BY_COLDNESS.index, default=None)
 
     def _is_due(self, days: int | None, date: str | None, since_ms: int) -> bool:

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from rucket.ports.clock import Clock
     from rucket.ports.commits import Commits
     from rucket.ports.index import IndexReader
-    from rucket.ports.log import LogEntry, LogOfNode
+    from rucket.ports.log import LogEntry, LogReader
     from rucket.ports.random import Random
     from rucket.ports.tasks import Tasks
 
@@ -81,7 +81,7 @@ class FollowerPorts:
     """
 
     index: IndexReader
-    log: LogOfNode
+    log: LogReader
     commits: Commits
     tasks: Tasks
     clock: Clock

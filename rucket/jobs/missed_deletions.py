@@ -14,7 +14,7 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from rucket import removal
-from rucket.jobs.runner import Job, Turn
+from rucket.jobs.runner import Job, StepResult
 from rucket.model.errors import DeviceError, DeviceUnavailableError, LogPositionLostError
 from rucket.ports.jobs import JobName
 from rucket.state.rows import applied_position
@@ -22,9 +22,9 @@ from rucket.state.rows import applied_position
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rucket.ports.copies import Member
-    from rucket.ports.log import LogEntry, LogOfNode
-    from rucket.service.gateway import Gateway
+    from rucket.ports.copies import BlobPeer
+    from rucket.ports.log import LogEntry, LogReader
+    from rucket.service.gateway import ServiceContext
 
 INTERVAL_S: Final = 5.0
 
@@ -45,9 +45,9 @@ class MissedDeletions:
 
     def __init__(
         self,
-        gateway: Gateway,
-        log: LogOfNode,
-        peers: Callable[[], Sequence[Member]],
+        gateway: ServiceContext,
+        log: LogReader,
+        peers: Callable[[], Sequence[BlobPeer]],
         is_current: Callable[[], bool],
     ) -> None:
         self._gateway = gateway
@@ -62,14 +62,14 @@ class MissedDeletions:
             name=JobName.MISSED_DELETIONS, step=self.step, unit="records", retry_s=INTERVAL_S
         )
 
-    async def step(self) -> Turn:
+    async def step(self) -> StepResult:
         """Repeats the deletions in the next records of the log."""
         gateway, tasks = self._gateway, self._gateway.tasks
         with gateway.index.snapshot() as snapshot:
             applied, _ = applied_position(snapshot)
         entries = await tasks.run_blocking(self._read, applied)
         if not entries:
-            return Turn(INTERVAL_S)
+            return StepResult(INTERVAL_S)
         permit = await tasks.run_blocking(removal.permit_collected, entries)
         for device, part in permit.by_device(gateway.blobs.device_of).items():
             try:
@@ -78,7 +78,7 @@ class MissedDeletions:
             except DeviceUnavailableError as error:
                 _logger.warning("leaving deleted blobs to the orphans job: %s", error)
         self._position = entries[-1].sequence_number
-        return Turn(INTERVAL_S if self._position == applied else _STEP_PAUSE_S, len(entries))
+        return StepResult(INTERVAL_S if self._position == applied else _STEP_PAUSE_S, len(entries))
 
     def _read(self, applied: int) -> Sequence[LogEntry]:
         """Reads the next committed records, if any are available. Blocks."""

@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     from rucket.jobs.throttle import Throttle
     from rucket.observe.repair_metrics import RepairMetrics
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.state.row_contents import DecodedRow
 
 LOOK_S_MIN: Final = 30.0
@@ -70,7 +70,7 @@ _BLOBS_PER_TURN: Final = 1000
 _logger = logging.getLogger(__name__)
 
 
-class Fit(Protocol):
+class LayoutCheck(Protocol):
     """Checks the stripe layout of blobs against the nodes of the cluster."""
 
     @property
@@ -123,7 +123,7 @@ class _Place(NamedTuple):
     storage_class: str
 
 
-class Refitting:
+class ReencodeJob:
     """Re-encodes the blobs of a cluster in steps. Runs on the leader.
 
     Args:
@@ -134,8 +134,8 @@ class Refitting:
 
     def __init__(
         self,
-        gateway: Gateway,
-        fit: Fit,
+        gateway: ServiceContext,
+        fit: LayoutCheck,
         observer: RepairMetrics,
         bytes_per_s_max: int,
         throttle: Throttle | None = None,
@@ -163,7 +163,7 @@ class Refitting:
         return Job(
             name=JobName.RE_ENCODING,
             step=paced(self.step),
-            is_leaders=True,
+            leader_only=True,
             yields=True,
             retry_s=RETRY_S,
             after_damage_s=RETRY_S,

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from rucket.jobs.runner import Job, Turn
+from rucket.jobs.runner import Job, StepResult
 from rucket.jobs.stream_backlog import lag_s
 from rucket.model.errors import (
     LogPositionLostError,
@@ -46,7 +46,12 @@ from rucket.service.geo.stream_notes import (
     StreamState,
     decode_state,
 )
-from rucket.state.changes import EntityChange, changes_of, has_renamed_bucket, is_told_here
+from rucket.state.changes import (
+    EntityChange,
+    changes_of,
+    has_renamed_bucket,
+    is_replicated_from_here,
+)
 from rucket.state.commands import NoteStream, StreamNote, decode_command
 from rucket.state.entity_kinds import KINDS
 from rucket.state.outcomes import IDLE_COUNT_MIN, first_kept, idle_between
@@ -59,10 +64,10 @@ if TYPE_CHECKING:
     from rucket.model.region_messages import Answer, Greeting
     from rucket.observe.replication_metrics import RegionMetrics
     from rucket.ports.index import IndexReader, Snapshot
-    from rucket.ports.log import LogEntry, LogOfNode
-    from rucket.ports.regions import OtherRegion
+    from rucket.ports.log import LogEntry, LogReader
+    from rucket.ports.regions import PeerRegion
     from rucket.ports.tasks import Tasks
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.service.geo.outgoing import OutgoingChanges
     from rucket.state.changes import Change
 
@@ -96,12 +101,12 @@ class StreamPorts(msgspec.Struct, frozen=True):
             time.
     """
 
-    gateway: Gateway
+    gateway: ServiceContext
     tasks: Tasks
     index: IndexReader
-    log: LogOfNode
+    log: LogReader
     outgoing: OutgoingChanges
-    other: OtherRegion
+    other: PeerRegion
     observer: RegionMetrics
 
 
@@ -152,16 +157,16 @@ class RegionStream:
         """Returns the replication job, which starts sending once this region has joined."""
         has_joined = False
 
-        async def tell() -> Turn:
+        async def tell() -> StepResult:
             nonlocal has_joined
             has_joined = has_joined or await join_if_new(self._ports.gateway)
-            return Turn(await self.step() if has_joined else _RETRY_S)
+            return StepResult(await self.step() if has_joined else _RETRY_S)
 
         return Job(
             name=JobName.REGION_REPLICATION,
             part=self._ports.other.name,
             step=tell,
-            is_leaders=True,
+            leader_only=True,
             retry_s=_RETRY_S,
             after_damage_s=_RETRY_S,
             stand_by=self.forget,
@@ -445,7 +450,7 @@ class RegionStream:
         self._following_step = (following,)
         return True
 
-    def _next_news(self, position: StreamPosition) -> _News:
+    def _next_news(self, position: StreamPosition) -> _ChangedRows:
         """Reads the next log records and returns their deduplicated changes."""
         after = position.sequence_number
         with self._ports.index.snapshot() as snapshot:
@@ -454,7 +459,7 @@ class RegionStream:
             raise LogPositionLostError(after, applied + 1)
         if applied == after:
             self._tell_own_lag(position, applied)
-            return _News([], position, position)
+            return _ChangedRows([], position, position)
         first_known = first_kept(applied, IDLE_COUNT_MIN)
         if after + 1 < first_known:
             raise LogPositionLostError(after, first_known)
@@ -474,11 +479,11 @@ class RegionStream:
                 is_worth_noting = True
                 if entry.sequence_number in idle:
                     continue
-                if is_told_here(snapshot, command):
+                if is_replicated_from_here(snapshot, command):
                     changes.update(dict.fromkeys(changes_of(command, entry.hlc)))
                 needs_filling |= has_renamed_bucket(snapshot, command, entry.hlc)
         following = StreamPosition(last.sequence_number, last.hlc)
-        return _News(
+        return _ChangedRows(
             list(changes),
             before,
             following,
@@ -505,7 +510,7 @@ class RegionStream:
     def is_awaited(self, snapshot: Snapshot, entry: LogEntry) -> bool:
         """See `WatchedStream.is_awaited`."""
         command = decode_command(entry.payload)
-        return bool(changes_of(command, entry.hlc)) and is_told_here(snapshot, command)
+        return bool(changes_of(command, entry.hlc)) and is_replicated_from_here(snapshot, command)
 
     def noted_since_hlc(self, snapshot: Snapshot, position: StreamPosition | None) -> int:
         """See `WatchedStream.noted_since_hlc`. A region that was never reached lacks everything."""
@@ -558,7 +563,7 @@ class RegionStream:
         return [place for place, each in enumerate(answer.results) if each is Result.WANTED]
 
 
-class _News(NamedTuple):
+class _ChangedRows(NamedTuple):
     """The rows changed by a batch of log records.
 
     Attributes:

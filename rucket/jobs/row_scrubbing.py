@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from rucket.jobs.scrub_findings import Finding, FindingKind, Portion
+from rucket.jobs.scrub_findings import Finding, FindingKind, ScrubStepResult
 from rucket.model.errors import CorruptionError, CorruptRowError, OperatingError, UnknownFormatError
 from rucket.model.names import BlobId
 from rucket.model.records import BucketStatistics
@@ -27,10 +27,10 @@ RECOUNTED_ROWS_MAX: Final = 500_000
 """Only `rucket verify` recounts larger buckets, because that would hold a snapshot for too long."""
 
 
-def scrub_rows(index: IndexReader, blobs: BlobSource, cursor: ScrubCursor) -> Portion:
+def scrub_rows(index: IndexReader, blobs: BlobSource, cursor: ScrubCursor) -> ScrubStepResult:
     """Verifies a batch of rows, starting at the cursor."""
     table = Table(cursor.table) if cursor.table in set(Table) else min(Table)
-    step = _RowsStep(table, Portion(cursor))
+    step = _RowsStep(table, ScrubStepResult(cursor))
     with index.snapshot() as snapshot:
         read = read_rows(snapshot, table, cursor.position, None, ROWS_PER_STEP)
         for key, value in read.rows:
@@ -40,7 +40,7 @@ def scrub_rows(index: IndexReader, blobs: BlobSource, cursor: ScrubCursor) -> Po
             kind = FindingKind.ROW if is_row else FindingKind.INDEX
             step.found(kind, str(read.damage))
     for extent in step.extents:
-        step.verify_room(blobs, extent)
+        step.verify_free_space(blobs, extent)
     portion = step.portion
     portion.row_count = len(read.rows)
     portion.cost_bytes += len(read.rows) * ROW_COST_BYTES
@@ -57,7 +57,7 @@ def scrub_rows(index: IndexReader, blobs: BlobSource, cursor: ScrubCursor) -> Po
 class _RowsStep:
     """Verifies a batch of rows from a single table."""
 
-    def __init__(self, table: Table, portion: Portion) -> None:
+    def __init__(self, table: Table, portion: ScrubStepResult) -> None:
         self._table = table
         self.portion = portion
         self.extents: list[Extent] = []
@@ -94,7 +94,7 @@ class _RowsStep:
             )
             self.found(FindingKind.COUNTER, detail)
 
-    def verify_room(self, blobs: BlobSource, extent: Extent) -> None:
+    def verify_free_space(self, blobs: BlobSource, extent: Extent) -> None:
         """Verifies that a blob is large enough for an extent. The blob scrub finds other damage."""
         self.portion.cost_bytes += OPEN_COST_BYTES
         blob_id = BlobId(extent.blob_id)

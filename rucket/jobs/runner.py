@@ -32,8 +32,8 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Promise, Tasks
 
 AFTER_DAMAGE_S: Final = 10 * 60.0
-LEADER_LOOK_S: Final = 1.0
-SWITCHES_LOOK_S: Final = 1.0
+LEADER_POLL_S: Final = 1.0
+SWITCHES_POLL_S: Final = 1.0
 REMINDER_S: Final = 60 * 60.0
 
 YIELD_FACTOR: Final = 2.0
@@ -50,7 +50,7 @@ _MS_PER_S: Final = 1000
 _logger = logging.getLogger(__name__)
 
 
-class Turn(NamedTuple):
+class StepResult(NamedTuple):
     """The result of a step.
 
     Attributes:
@@ -64,14 +64,14 @@ class Turn(NamedTuple):
     progress: float | None = None
 
 
-Step: TypeAlias = "Callable[[], Awaitable[Turn]]"
+Step: TypeAlias = "Callable[[], Awaitable[StepResult]]"
 
 
 def paced(step: Callable[[], Awaitable[float]]) -> Step:
     """Builds a step from a function that returns the delay until the next step."""
 
-    async def turn() -> Turn:
-        return Turn(await step())
+    async def turn() -> StepResult:
+        return StepResult(await step())
 
     return turn
 
@@ -82,9 +82,9 @@ def while_found(interval_s: float, work: Callable[[], Awaitable[int]]) -> Step:
     The step repeats immediately while there is work, and otherwise after `interval_s`.
     """
 
-    async def turn() -> Turn:
+    async def turn() -> StepResult:
         count = await work()
-        return Turn(0.0 if count else interval_s, count)
+        return StepResult(0.0 if count else interval_s, count)
 
     return turn
 
@@ -92,8 +92,8 @@ def while_found(interval_s: float, work: Callable[[], Awaitable[int]]) -> Step:
 def every(interval_s: float, work: Callable[[], Awaitable[int]]) -> Step:
     """Builds a step that runs `work` and then always pauses for `interval_s`."""
 
-    async def turn() -> Turn:
-        return Turn(interval_s, await work())
+    async def turn() -> StepResult:
+        return StepResult(interval_s, await work())
 
     return turn
 
@@ -108,8 +108,8 @@ class Job:
         step: Performs a bounded amount of work.
         retry_s: The pause after a failed step.
         part: The target or region that the job works on.
-        unit: The unit of `Turn.done_count`.
-        is_leaders: Whether the job runs only on the leader, on behalf of the whole cluster.
+        unit: The unit of `StepResult.done_count`.
+        leader_only: Whether the job runs only on the leader, on behalf of the whole cluster.
         yields: Whether the job runs only a third of the time while the node's CPUs are saturated.
             This is for jobs whose rate limit would leave too little CPU for requests.
         first_pause_s: The delay before the first step.
@@ -119,7 +119,7 @@ class Job:
         leader_look_s: The interval at which a follower checks whether it has become the leader.
         prepare: Runs once on each node, before the first step.
         stand_by: Called while another node is the leader.
-        hurry: Makes all postponed work due. Called when an operator starts the job.
+        run_now: Makes all postponed work due. Called when an operator starts the job.
     """
 
     name: JobName
@@ -127,15 +127,15 @@ class Job:
     retry_s: float
     part: str = ""
     unit: str = ""
-    is_leaders: bool = False
+    leader_only: bool = False
     yields: bool = False
     first_pause_s: float = 0.0
     retry_s_max: float = 0.0
     after_damage_s: float = AFTER_DAMAGE_S
-    leader_look_s: float = LEADER_LOOK_S
+    leader_look_s: float = LEADER_POLL_S
     prepare: Callable[[], Awaitable[None]] | None = None
     stand_by: Callable[[], None] = lambda: None
-    hurry: Callable[[], None] = lambda: None
+    run_now: Callable[[], None] = lambda: None
 
     @property
     def title(self) -> str:
@@ -162,7 +162,7 @@ class RunnerPorts:
     is_saturated: Callable[[], bool] = lambda: False
 
 
-class PassingTrouble:
+class RateLimitedErrorReporter:
     """Logs a job's errors, suppressing repeats of the same error."""
 
     def __init__(self, name: str, clock: Clock) -> None:
@@ -170,7 +170,7 @@ class PassingTrouble:
         self._clock = clock
         self._told: tuple[str, float] = ("", 0.0)
 
-    def tell(self, error: OperatingError) -> None:
+    def report(self, error: OperatingError) -> None:
         """Logs an error, unless the same error was logged within `REMINDER_S`.
 
         Corruption is logged at error level, and everything else as a warning.
@@ -189,7 +189,7 @@ class _Run:
 
     def __init__(self, job: Job, clock: Clock) -> None:
         self.job = job
-        self.trouble = PassingTrouble(job.title, clock)
+        self.trouble = RateLimitedErrorReporter(job.title, clock)
         self.retry_s = job.retry_s
         self.state = JobState.WAITING
         self.is_prepared = False
@@ -213,7 +213,7 @@ class _Run:
             self.job.name,
             self.state,
             self.job.part,
-            self.job.is_leaders,
+            self.job.leader_only,
             self.done_count,
             self.job.unit,
             self.progress,
@@ -245,15 +245,15 @@ class Runner:
 
     async def follow_switches(self) -> NoReturn:
         """Runs forever, applying the operators' requests to pause, resume and start jobs."""
-        trouble = PassingTrouble("jobs", self._ports.clock)
+        trouble = RateLimitedErrorReporter("jobs", self._ports.clock)
         while True:
             try:
-                self._look_at_switches()
+                self._check_switches()
             except OperatingError as error:
-                trouble.tell(error)
-            await self._ports.tasks.sleep(SWITCHES_LOOK_S)
+                trouble.report(error)
+            await self._ports.tasks.sleep(SWITCHES_POLL_S)
 
-    def _look_at_switches(self) -> None:
+    def _check_switches(self) -> None:
         with self._ports.index.snapshot() as snapshot:
             switches = job_switches(snapshot)
         before, self._switches = self._switches, switches
@@ -284,14 +284,14 @@ class Runner:
         is_wanted, run.is_wanted = run.is_wanted, False
         try:
             if self._switches is None:
-                self._look_at_switches()
+                self._check_switches()
             if self._is_paused(run):
                 run.state = JobState.PAUSED
                 return math.inf
             if job.prepare is not None and not run.is_prepared:
                 await job.prepare()
                 run.is_prepared = True
-            if job.is_leaders and not await self._is_leading():
+            if job.leader_only and not await self._is_leading():
                 run.state = JobState.ELSEWHERE
                 job.stand_by()
                 return job.leader_look_s
@@ -299,12 +299,12 @@ class Runner:
                 return 0.0
             run.state = JobState.RUNNING
             if is_wanted:
-                job.hurry()
+                job.run_now()
             turn = await self._step(job)
         except OperatingError as error:
             run.state, run.last_error, run.last_error_ms = JobState.FAILING, str(error), now_ms()
             self._ports.observer.failed(job.name)
-            run.trouble.tell(error)
+            run.trouble.report(error)
             return self._retry_s(run, error)
         run.retry_s = job.retry_s
         run.done_count += turn.done_count
@@ -315,7 +315,7 @@ class Runner:
             run.state = JobState.COMPLETE if turn.pause_s == math.inf else JobState.WAITING
         return turn.pause_s
 
-    async def _step(self, job: Job) -> Turn:
+    async def _step(self, job: Job) -> StepResult:
         now_s = self._ports.clock.monotonic_s
         began_s = now_s()
         turn = await job.step()

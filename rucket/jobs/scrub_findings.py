@@ -47,7 +47,7 @@ class Finding:
 
 
 @dataclass(slots=True)
-class Portion:
+class ScrubStepResult:
     """The result of a scrub step.
 
     Attributes:

@@ -29,7 +29,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from rucket.jobs.blob_scrubbing import RANDOM_FROM_BYTE, first_blob_of, scrub_blobs
 from rucket.jobs.blob_users import find_blob_users
 from rucket.jobs.row_scrubbing import scrub_rows
-from rucket.jobs.runner import Job, Turn
+from rucket.jobs.runner import Job, StepResult
 from rucket.jobs.scrub_findings import Finding, FindingKind
 from rucket.jobs.throttle import pause_s
 from rucket.model.errors import CorruptionError, DeviceError, StorageFullError
@@ -40,7 +40,7 @@ from rucket.ports.jobs import JobName
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.jobs.scrub_findings import Portion
+    from rucket.jobs.scrub_findings import ScrubStepResult
     from rucket.jobs.throttle import Throttle
     from rucket.model.names import BlobId
     from rucket.observe.job_metrics import ScrubMetrics
@@ -91,7 +91,7 @@ class ScrubPace:
     throttle: Throttle | None = None
 
 
-class CursorKeeper(Protocol):
+class CursorStore(Protocol):
     """Persists the cursor across restarts. All calls block."""
 
     def load(self) -> ScrubCursor | None:
@@ -158,7 +158,7 @@ class ScrubPorts:
     blobs: BlobSource
     tasks: Tasks
     clock: Clock
-    cursors: CursorKeeper
+    cursors: CursorStore
     quarantine: Quarantine
     observer: ScrubMetrics
     whole_blobs: BlobSource | None = None
@@ -182,16 +182,16 @@ class Scrubber:
     def job(self) -> Job:
         """Returns the scrub job."""
 
-        async def verify() -> Turn:
+        async def verify() -> StepResult:
             pause_s = await self.step()
-            return Turn(pause_s, progress=self.progress)
+            return StepResult(pause_s, progress=self.progress)
 
         return Job(
             name=JobName.SCRUB,
             step=verify,
             retry_s=_RETRY_S,
             after_damage_s=_RETRY_S,
-            hurry=self.end_rest,
+            run_now=self.end_rest,
         )
 
     @property
@@ -221,7 +221,7 @@ class Scrubber:
         if cursor.stage is ScrubStage.RESTING:
             rest_s = self._rest_s(cursor)
             if rest_s > 0:
-                self._tell_progress(cursor)
+                self._report_progress(cursor)
                 return min(rest_s, _REST_S_MAX)
             cursor = self._new_cycle(cursor.last_completed_ms)
         portion = await tasks.run_blocking(self._work, cursor)
@@ -231,7 +231,7 @@ class Scrubber:
         await self._move_on(cursor, portion)
         return pause_s(portion.cost_bytes, self._pace.bytes_per_s_max, self._pace.throttle)
 
-    def _work(self, cursor: ScrubCursor) -> Portion:
+    def _work(self, cursor: ScrubCursor) -> ScrubStepResult:
         """Verifies a portion and reports the state of the index to the repairer. Blocks."""
         repair = self._ports.index_repair
         if repair is None:
@@ -253,7 +253,7 @@ class Scrubber:
             repair.report_clean()
         return portion
 
-    def _verify(self, cursor: ScrubCursor) -> Portion:
+    def _verify(self, cursor: ScrubCursor) -> ScrubStepResult:
         index, blobs = self._ports.index, self._ports.blobs
         if cursor.stage is ScrubStage.BLOBS:
             return scrub_blobs(index, blobs, cursor)
@@ -289,13 +289,13 @@ class Scrubber:
         # If the clock was set back, the rest must not last longer than a cycle.
         return 0.0 if age_s < 0 else self._pace.cycle_s - age_s
 
-    async def _move_on(self, before: ScrubCursor, portion: Portion) -> None:
+    async def _move_on(self, before: ScrubCursor, portion: ScrubStepResult) -> None:
         cursor = replace(portion.cursor, error_count=before.error_count + len(portion.findings))
         if cursor.stage is ScrubStage.RESTING:
             cursor = replace(cursor, last_completed_ms=self._ports.clock.wall_ms())
             self._tell_completed(cursor)
         self._cursor = cursor
-        self._tell_progress(cursor)
+        self._report_progress(cursor)
         now_s = self._ports.clock.monotonic_s()
         if cursor.stage is not before.stage or now_s - self._saved_at_s >= _SAVE_INTERVAL_S:
             self._saved_at_s = now_s
@@ -316,7 +316,7 @@ class Scrubber:
                 "storage.scrub.max_bytes_per_s"
             )
 
-    def _tell_progress(self, cursor: ScrubCursor) -> None:
+    def _report_progress(self, cursor: ScrubCursor) -> None:
         self._ports.observer.progressed(progress_of(cursor), cursor.last_completed_ms)
 
     async def _report(self, findings: list[Finding]) -> None:

@@ -18,9 +18,9 @@ from rucket.state.rules.stream_rules import stream_position
 if TYPE_CHECKING:
     from rucket.model.records import StreamPosition
     from rucket.ports.index import Snapshot
-    from rucket.ports.log import LogEntry, LogOfNode
+    from rucket.ports.log import LogEntry, LogReader
     from rucket.ports.tasks import Tasks
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 SILENCE_S: Final = 5.0
 """The watcher takes over after a stream has not reported for this long."""
@@ -62,7 +62,7 @@ class BacklogWatch:
     """
 
     def __init__(
-        self, gateway: Gateway, tasks: Tasks, stream: WatchedStream, log: LogOfNode
+        self, gateway: ServiceContext, tasks: Tasks, stream: WatchedStream, log: LogReader
     ) -> None:
         self._gateway = gateway
         self._tasks = tasks

@@ -33,7 +33,7 @@ WEBSITE = "website"
 
 CONFIGURATION_FORMAT_VERSION = 1
 _PREFIX = bytes([CONFIGURATION_FORMAT_VERSION])
-_REMEMBERED_MAX = 1024
+_CACHED_MAX = 1024
 
 _encoder = msgspec.msgpack.Encoder()
 
@@ -386,7 +386,7 @@ def decode_configuration(kind: type[T], stored: bytes) -> T:
     return found
 
 
-@lru_cache(maxsize=_REMEMBERED_MAX)
+@lru_cache(maxsize=_CACHED_MAX)
 def _decode(kind: type[T], stored: bytes) -> T:
     if stored[:1] != _PREFIX:
         found = stored[0] if stored else 0

@@ -34,7 +34,7 @@ CLASSES_BY_COLDNESS: Final = (
 """The storage classes that lifecycle rules can transition to, from warmest to coldest."""
 
 
-def may_cool(storage_class: str, other: str) -> bool:
+def may_transition(storage_class: str, other: str) -> bool:
     """Whether a lifecycle rule may move an object to the class `other`, which must be colder.
 
     Source: S3 User Guide, "Transitioning objects using Amazon S3 Lifecycle", "Supported lifecycle

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-def why_refused(certificate: Path, wall_ms: int) -> str:
+def validity_problem(certificate: Path, wall_ms: int) -> str:
     """Returns why a PEM certificate is outside its validity period, or an empty string.
 
     Raises:

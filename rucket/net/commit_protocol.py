@@ -59,7 +59,7 @@ class RequestKind(enum.IntEnum):
     REGION = 6
 
 
-class AnswerKind(enum.IntEnum):
+class ResponseKind(enum.IntEnum):
     """The types of response that the node process sends."""
 
     OUTCOME = 1
@@ -103,9 +103,9 @@ def encode(kind: int, request_id: int, payload: bytes = b"") -> bytes:
     return _HEADER.pack(kind, request_id) + payload
 
 
-def encode_outcome_answer(request_id: int, position: int, outcome: bytes) -> bytes:
+def encode_outcome_response(request_id: int, position: int, outcome: bytes) -> bytes:
     """Encodes the response to a commit from the node's applied position and the outcome."""
-    return _OUTCOME_START.pack(AnswerKind.OUTCOME, request_id, position) + outcome
+    return _OUTCOME_START.pack(ResponseKind.OUTCOME, request_id, position) + outcome
 
 
 def decode(message: bytes) -> tuple[int, int, bytes]:

@@ -9,13 +9,13 @@ import msgspec
 
 from rucket.model.errors import MajorityLostError, OperatingError, OverloadedError, StorageFullError
 from rucket.net.commit_protocol import (
-    AnswerKind,
     RequestKind,
+    ResponseKind,
     check_hello,
     decode,
     encode,
     encode_hello,
-    encode_outcome_answer,
+    encode_outcome_response,
     split_position,
 )
 from rucket.state.outcomes import Outcome, encode_outcome
@@ -106,11 +106,11 @@ class CommitServer:
             self._sink.request_barrier(partial(_reply_to_sync, connection, request_id))
         elif kind == RequestKind.REGION and self._cluster is not None:
             view = msgspec.structs.replace(self._cluster(), is_ready=self._is_ready())
-            connection.send(encode(AnswerKind.REGION, request_id, msgspec.msgpack.encode(view)))
+            connection.send(encode(ResponseKind.REGION, request_id, msgspec.msgpack.encode(view)))
         elif kind == RequestKind.STATUS and self._is_ready():
-            connection.send(encode(AnswerKind.READY, request_id))
+            connection.send(encode(ResponseKind.READY, request_id))
         else:
-            connection.send(encode(AnswerKind.REFUSED, request_id, b"not ready"))
+            connection.send(encode(ResponseKind.REFUSED, request_id, b"not ready"))
 
     def _is_ready(self) -> bool:
         return self._sink.is_ready() and (self._cluster is None or self._cluster().is_ready)
@@ -122,7 +122,7 @@ class CommitServer:
             answer = encode(_refusal_kind(outcome), request_id, str(outcome).encode())
         else:
             position = self._sink.applied_sequence_number
-            answer = encode_outcome_answer(request_id, position, encode_outcome(outcome))
+            answer = encode_outcome_response(request_id, position, encode_outcome(outcome))
         # If the connection is lost, the gateway retries on a new connection with the same commit
         # ID.
         connection.send(answer)
@@ -130,16 +130,16 @@ class CommitServer:
 
 def _reply_to_sync(connection: Connection, request_id: int, failure: OperatingError | None) -> None:
     if failure is None:
-        connection.send(encode(AnswerKind.SYNCED, request_id))
+        connection.send(encode(ResponseKind.SYNCED, request_id))
     else:
         connection.send(encode(_refusal_kind(failure), request_id, str(failure).encode()))
 
 
-def _refusal_kind(error: OperatingError) -> AnswerKind:
+def _refusal_kind(error: OperatingError) -> ResponseKind:
     if isinstance(error, StorageFullError):
-        return AnswerKind.STORAGE_FULL
+        return ResponseKind.STORAGE_FULL
     if isinstance(error, OverloadedError):
-        return AnswerKind.OVERLOADED
+        return ResponseKind.OVERLOADED
     if isinstance(error, MajorityLostError):
-        return AnswerKind.MAJORITY_LOST
-    return AnswerKind.REFUSED
+        return ResponseKind.MAJORITY_LOST
+    return ResponseKind.REFUSED

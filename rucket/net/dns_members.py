@@ -20,7 +20,7 @@ import dns.exception
 import dns.resolver
 from typing_extensions import override
 
-from rucket.net.metadata_addresses import is_metadata_address, is_place_of_member
+from rucket.net.metadata_addresses import is_metadata_address, is_valid_node_address
 from rucket.ports.member_finder import FoundMembers, MemberFinder
 
 if TYPE_CHECKING:
@@ -67,7 +67,7 @@ class DnsMembers(MemberFinder):
                 address = _address_of(resolver, host)
                 if not address:
                     troubles.append(f"DNS has no address for {host}")
-                elif not is_place_of_member(address):
+                elif not is_valid_node_address(address):
                     troubles.append(
                         f"{host} resolves to {address}, which is not a valid node address"
                     )

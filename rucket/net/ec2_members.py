@@ -17,7 +17,7 @@ from xml.parsers import expat
 from typing_extensions import override
 
 from rucket.net.http_client import FAILURES, HttpClient
-from rucket.net.metadata_addresses import is_place_of_member
+from rucket.net.metadata_addresses import is_valid_node_address
 from rucket.ports.member_finder import FoundMembers, MemberFinder
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ _REASON_LENGTH_MAX: Final = 300
 
 
 @dataclass(frozen=True, slots=True)
-class Ec2Question:
+class Ec2Query:
     """The discovery query and its endpoint.
 
     Attributes:
@@ -65,7 +65,7 @@ class _NoAnswerError(Exception):
 class Ec2Members(MemberFinder):
     """Finds nodes with DescribeInstances."""
 
-    def __init__(self, question: Ec2Question) -> None:
+    def __init__(self, question: Ec2Query) -> None:
         self._question = question
         self._client = HttpClient(question.url, ANSWER_S, question.tls)
 
@@ -136,7 +136,7 @@ class Ec2Members(MemberFinder):
         headers |= self._question.sign(host, self._client.path, query)
         client = self._client
         try:
-            status, content, is_whole, _ = client.ask(
+            status, content, is_whole, _ = client.send_request(
                 "GET",
                 f"{client.path}?{query}",
                 headers,
@@ -155,7 +155,7 @@ class Ec2Members(MemberFinder):
 
 def _is_place(address: str) -> bool:
     try:
-        return is_place_of_member(address)
+        return is_valid_node_address(address)
     except ValueError:
         return False
 

@@ -21,12 +21,12 @@ from rucket.model.region_messages import (
     FORWARDED_TRACE_HEADER,
 )
 from rucket.net.http_client import FAILURES
-from rucket.ports.regions import ForwardedAnswer, ForwardedStream
+from rucket.ports.regions import ForwardedResponse, ForwardedStream
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from rucket.net.http_client import Connection, Loan
+    from rucket.net.http_client import Connection, PooledConnection
     from rucket.ports.disk import Buffer
     from rucket.ports.regions import ForwardedRequest
 
@@ -54,7 +54,11 @@ class ForwardedCall(ForwardedStream):
     """
 
     def __init__(
-        self, loan: Loan, request: ForwardedRequest, trace: str, throttle: Callable[[int], None]
+        self,
+        loan: PooledConnection,
+        request: ForwardedRequest,
+        trace: str,
+        throttle: Callable[[int], None],
     ) -> None:
         self._loan = loan
         self._request = request
@@ -112,13 +116,13 @@ class ForwardedCall(ForwardedStream):
             self._wants_body = False  # The region may have rejected the body with a response.
 
     @override
-    def finish(self) -> ForwardedAnswer:
+    def finish(self) -> ForwardedResponse:
         try:
             return self.receive()
         except FAILURES as error:
             raise RegionUnreachableError(f"the other region did not respond: {error!r}") from error
 
-    def receive(self) -> ForwardedAnswer:
+    def receive(self) -> ForwardedResponse:
         """End the body and return the response. Raises an error in `FAILURES` if none arrives."""
         with self._connection() as connection:
             if self._is_chunked and self._wants_body:
@@ -170,11 +174,11 @@ class ForwardedCall(ForwardedStream):
             raise
 
 
-class _Answer(ForwardedAnswer):
+class _Answer(ForwardedResponse):
     """A forwarded response whose body is being read."""
 
     def __init__(
-        self, loan: Loan, response: http.client.HTTPResponse, *, is_reusable: bool
+        self, loan: PooledConnection, response: http.client.HTTPResponse, *, is_reusable: bool
     ) -> None:
         self._is_reusable = is_reusable
         self._loan = loan

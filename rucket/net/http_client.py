@@ -41,7 +41,7 @@ _PORTS: Final = {"http": http.client.HTTP_PORT, "https": http.client.HTTPS_PORT}
 http.client._MAXHEADERS = _HEADERS_MAX  # type: ignore[attr-defined]  # noqa: SLF001
 
 
-class HttpAnswer(NamedTuple):
+class HttpResponse(NamedTuple):
     """An HTTP response.
 
     Attributes:
@@ -61,15 +61,15 @@ class Connection(http.client.HTTPConnection):
     auto_open = 0
     idle_since_s = 0.0
 
-    def ask(
+    def send_request(
         self,
         method: str,
         target: str,
         headers: Mapping[str, str],
         body: bytes,
         answer_size_bytes_max: int,
-    ) -> HttpAnswer:
-        """See `HttpClient.ask`."""
+    ) -> HttpResponse:
+        """See `HttpClient.send_request`."""
         with self.corked(len(body)):
             self.request(method, target, body or None, headers)
         answer = self.getresponse()
@@ -77,7 +77,7 @@ class Connection(http.client.HTTPConnection):
         is_whole = len(data) < answer_size_bytes_max or answer.isclosed()
         if is_whole and answer.length:
             raise http.client.IncompleteRead(data, answer.length)
-        return HttpAnswer(answer.status, data, is_whole, answer.headers)
+        return HttpResponse(answer.status, data, is_whole, answer.headers)
 
     @contextmanager
     def corked(self, size_bytes: int) -> Iterator[None]:
@@ -110,7 +110,7 @@ class Connection(http.client.HTTPConnection):
             socket.socket.shutdown(connected, socket.SHUT_RDWR)
 
 
-class Loan:
+class PooledConnection:
     """A pooled connection that is checked out for a request. A single thread uses it at a time, and
     any thread may end it.
 
@@ -162,7 +162,7 @@ class Loan:
             if self._is_used:
                 self._connection.cut_off()
                 return
-        self._client.keep(self._connection, is_free=is_free)
+        self._client.release(self._connection, is_free=is_free)
 
 
 class HttpClient:
@@ -173,8 +173,8 @@ class HttpClient:
         timeout_s: the timeout for connecting and for each read or write.
         tls: the TLS context for https. None uses the system's CAs and no client certificate.
         server_name: the name that the certificate must match. Defaults to `host`.
-        clock: measures the idle time of connections, which callers of `take` need. With None,
-            connections never expire, because `ask` retries on a closed connection.
+        clock: measures the idle time of connections, which callers of `acquire` need. With None,
+            connections never expire, because `send_request` retries on a closed connection.
 
     Attributes:
         host: the host name or address.
@@ -205,7 +205,7 @@ class HttpClient:
         is_usual = self.port == _PORTS["http" if self._tls is None else "https"]
         return host if is_usual else f"{host}:{self.port}"
 
-    def ask(
+    def send_request(
         self,
         method: str,
         target: str,
@@ -213,7 +213,7 @@ class HttpClient:
         body: bytes = b"",
         *,
         answer_size_bytes_max: int,
-    ) -> HttpAnswer:
+    ) -> HttpResponse:
         """Sends a request and reads the response. The request may be delivered twice.
 
         Raises:
@@ -230,8 +230,8 @@ class HttpClient:
         body: bytes,
         answer_size_bytes_max: int,
         timeout_s: float | None = None,
-    ) -> HttpAnswer:
-        """Like `ask`, for callers that create their own span. `timeout_s` applies to the
+    ) -> HttpResponse:
+        """Like `send_request`, for callers that create their own span. `timeout_s` applies to the
         response.
         """
         request = method, target, headers, body, answer_size_bytes_max
@@ -247,22 +247,24 @@ class HttpClient:
         connection: Connection,
         request: tuple[str, str, Mapping[str, str], bytes, int],
         timeout_s: float | None,
-    ) -> HttpAnswer:
+    ) -> HttpResponse:
         try:
             connection.sock.settimeout(timeout_s or self._timeout_s)
-            answer = connection.ask(*request)
+            answer = connection.send_request(*request)
         except BaseException:
             connection.close()
             raise
-        self.keep(connection, is_free=answer.is_whole)
+        self.release(connection, is_free=answer.is_whole)
         return answer
 
-    def borrow(self, timeout_s: float | None = None) -> Loan:
-        """Checks out a connection for a request that `ask` cannot express. See `take`."""
-        return Loan(self, self.take(timeout_s))
+    def borrow(self, timeout_s: float | None = None) -> PooledConnection:
+        """Checks out a connection for a request that `send_request` cannot express. See
+        `acquire`.
+        """
+        return PooledConnection(self, self.acquire(timeout_s))
 
-    def take(self, timeout_s: float | None = None) -> Connection:
-        """Returns a pooled or new connection. The caller must close it or pass it to `keep`.
+    def acquire(self, timeout_s: float | None = None) -> Connection:
+        """Returns a pooled or new connection. The caller must close it or pass it to `release`.
 
         Args:
             timeout_s: the timeout for each read or write after connecting.
@@ -274,7 +276,7 @@ class HttpClient:
         connection.sock.settimeout(timeout_s or self._timeout_s)
         return connection
 
-    def keep(self, connection: Connection, *, is_free: bool = True) -> None:
+    def release(self, connection: Connection, *, is_free: bool = True) -> None:
         """Returns a connection to the pool if its last response was fully read (`is_free`), and
         closes it otherwise.
         """

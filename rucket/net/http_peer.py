@@ -7,11 +7,11 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
 from rucket.net.http_client import FAILURES
-from rucket.ports.http_peer import PeerAnswer, PeerLostError, UnspeakableError
+from rucket.ports.http_peer import PeerLostError, PeerResponse, UnspeakableError
 from rucket.ports.spans import NO_SPAN, begin_span
 
 if TYPE_CHECKING:
-    from rucket.net.http_client import HttpClient, Loan
+    from rucket.net.http_client import HttpClient, PooledConnection
     from rucket.ports.disk import Buffer
     from rucket.ports.http_peer import PeerRequest
     from rucket.ports.spans import Attribute, Span
@@ -71,7 +71,9 @@ class PooledPeer:
 class PooledCall:
     """See `PeerCall`."""
 
-    def __init__(self, peer: PooledPeer, loan: Loan, size_bytes: int, span: Span) -> None:
+    def __init__(
+        self, peer: PooledPeer, loan: PooledConnection, size_bytes: int, span: Span
+    ) -> None:
         self._peer = peer
         self._loan = loan
         self._size_bytes_left = size_bytes
@@ -86,7 +88,7 @@ class PooledCall:
         except FAILURES as error:
             raise self._peer.lost(error) from error
 
-    def finish(self) -> PeerAnswer:
+    def finish(self) -> PeerResponse:
         """See `PeerCall.finish`."""
         try:
             with self._loan.use() as connection:
@@ -98,7 +100,7 @@ class PooledCall:
         self._end_span("" if answer.status < HTTPStatus.BAD_REQUEST else str(answer.status))
         self._loan.end(is_free=answer.isclosed() and not self._size_bytes_left)
         headers = {name.lower(): value for name, value in answer.getheaders()}
-        return PeerAnswer(answer.status, headers, body)
+        return PeerResponse(answer.status, headers, body)
 
     def close(self) -> None:
         """See `PeerCall.close`."""

@@ -40,7 +40,7 @@ def is_metadata_address(host: str) -> bool:
     return address in _ADDRESSES
 
 
-def is_place_of_member(host: str) -> bool:
+def is_valid_node_address(host: str) -> bool:
     """Whether a resolved address is acceptable as the address of a node."""
     address = ipaddress.ip_address(host)
     return not (

@@ -1,4 +1,4 @@
-"""Implements the `OtherRegion` port over HTTPS. `rucket.wire.internode.region_server` is the
+"""Implements the `PeerRegion` port over HTTPS. `rucket.wire.internode.region_server` is the
 server.
 
 A region may have several nodes. The client uses the same node until it stops responding and then
@@ -30,7 +30,7 @@ from rucket.model.region_messages import (
 from rucket.net.forwarded_call import ForwardedCall
 from rucket.net.http_client import FAILURES
 from rucket.observe.traces import TRACE_PARENT
-from rucket.ports.regions import ForwardedAnswer, OtherRegion
+from rucket.ports.regions import ForwardedResponse, PeerRegion
 from rucket.ports.spans import begin_span
 
 if TYPE_CHECKING:
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from rucket.model.key_messages import ConditionalWrite, KeyRequest
     from rucket.model.records import Record
     from rucket.model.region_messages import Batch, UploadRequest
-    from rucket.net.http_client import HttpAnswer, HttpClient, Loan
+    from rucket.net.http_client import HttpClient, HttpResponse, PooledConnection
     from rucket.ports.disk import Buffer
     from rucket.ports.regions import ForwardedRequest, ForwardedStream
 
@@ -52,7 +52,7 @@ _SAFE_METHODS: Final = frozenset({"GET", "HEAD"})
 T = TypeVar("T")
 
 
-class RegionClient(OtherRegion):
+class RegionClient(PeerRegion):
     """A thread-safe client for a peer region.
 
     Args:
@@ -106,16 +106,16 @@ class RegionClient(OtherRegion):
         return self._ask_if_supported("/writes", write, WriteDecision)
 
     @override
-    def forward(self, request: ForwardedRequest) -> ForwardedAnswer:
-        def read(node: HttpClient) -> ForwardedAnswer:
+    def forward(self, request: ForwardedRequest) -> ForwardedResponse:
+        def read(node: HttpClient) -> ForwardedResponse:
             return self._forward_over(node.borrow(ANSWER_S), request, trace)
 
         with begin_span("forward", **{"rucket.region": self._name}) as span:
             trace = span.headers.get(TRACE_PARENT, "")
             if request.method in _SAFE_METHODS:
-                return self._first_answer(read)
+                return self._first_response(read)
             # Once a write has been sent it may have been executed, so no other node is tried.
-            loan = self._first_answer(lambda node: node.borrow(ANSWER_S))
+            loan = self._first_response(lambda node: node.borrow(ANSWER_S))
             try:
                 return self._forward_over(loan, request, trace)
             except FAILURES as error:
@@ -123,7 +123,9 @@ class RegionClient(OtherRegion):
                 message = f"region {self._name} did not respond: {_cause(error)}"
                 raise RegionUnreachableError(message) from error
 
-    def _forward_over(self, loan: Loan, request: ForwardedRequest, trace: str) -> ForwardedAnswer:
+    def _forward_over(
+        self, loan: PooledConnection, request: ForwardedRequest, trace: str
+    ) -> ForwardedResponse:
         call = ForwardedCall(loan, request, trace, self._throttle)
         call.send_buffered()
         return call.receive()
@@ -137,13 +139,13 @@ class RegionClient(OtherRegion):
 
         with begin_span("forward", **{"rucket.region": self._name}) as span:
             trace = span.headers.get(TRACE_PARENT, "")
-            return self._first_answer(open_at)
+            return self._first_response(open_at)
 
     def _throttle(self, size_bytes: int) -> None:
         if self._ended.wait(self._wait_s(size_bytes)):
             raise RegionUnreachableError(f"the client for region {self._name} is closed")
 
-    def _first_answer(self, ask: Callable[[HttpClient], T]) -> T:
+    def _first_response(self, ask: Callable[[HttpClient], T]) -> T:
         """Tries the nodes in turn and returns the first response."""
         reasons = []
         for place in (*range(self._first, len(self._nodes)), *range(self._first)):
@@ -184,16 +186,16 @@ class RegionClient(OtherRegion):
             return None
         return self._understood(self._body_of(answer), kind)
 
-    def _exchange(self, method: str, path: str, body: bytes) -> HttpAnswer:
+    def _exchange(self, method: str, path: str, body: bytes) -> HttpResponse:
         with begin_span("ask region", **{"rucket.region": self._name}) as span:
             self._throttle(len(body))
-            return self._first_answer(
+            return self._first_response(
                 lambda node: node.exchange(
                     method, PATH + path, span.headers, body, MESSAGE_SIZE_BYTES_MAX, ANSWER_S
                 )
             )
 
-    def _body_of(self, answer: HttpAnswer) -> bytes:
+    def _body_of(self, answer: HttpResponse) -> bytes:
         if answer.status == HTTPStatus.OK:
             if not answer.is_whole:
                 raise RegionRefusesError(f"region {self._name} sent a response that is too large")

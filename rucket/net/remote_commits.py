@@ -25,8 +25,8 @@ from rucket.model.errors import (
     UnknownFormatError,
 )
 from rucket.net.commit_protocol import (
-    AnswerKind,
     RequestKind,
+    ResponseKind,
     check_hello,
     decode,
     encode,
@@ -54,7 +54,7 @@ _STATUS_TIMEOUT_S = 2.0
 _LOOKS_PER_TIMEOUT = 10
 
 
-class _Question(msgspec.Struct, eq=False):
+class _PendingRequest(msgspec.Struct, eq=False):
     """A request that is awaiting its response.
 
     Attributes:
@@ -110,7 +110,7 @@ class RemoteCommits(Commits, Cluster):
         self._has_lease = has_lease
         self._obstacle = ""
         self._connection: Connection | None = None
-        self._waiting: dict[int, _Question] = {}
+        self._waiting: dict[int, _PendingRequest] = {}
         self._position = 0
         self._last_request_id = 0
         self._background: list[Task[None]] = []
@@ -168,10 +168,10 @@ class RemoteCommits(Commits, Cluster):
         request_id = self._last_request_id
         message, promise = encode(kind, request_id, payload), self._tasks.promise()
         if self._connection is None:
-            self._waiting[request_id] = _Question(message, promise, None)
+            self._waiting[request_id] = _PendingRequest(message, promise, None)
         else:
             # If the connection is lost, `_run` resends the message.
-            self._waiting[request_id] = _Question(message, promise, self._position)
+            self._waiting[request_id] = _PendingRequest(message, promise, self._position)
             self._connection.send(message)
         try:
             return await promise
@@ -246,7 +246,7 @@ class RemoteCommits(Commits, Cluster):
         if question is None:
             return
         promise = question.promise
-        if kind == AnswerKind.OUTCOME:
+        if kind == ResponseKind.OUTCOME:
             try:
                 self._position, encoded = split_position(payload)
                 promise.set_result(decode_outcome(encoded))
@@ -258,15 +258,15 @@ class RemoteCommits(Commits, Cluster):
             # The refusal covers only this attempt. The first attempt may still be in a Raft log.
             reason = f"a retried commit was refused, but may still succeed: {str(payload, 'utf-8')}"
             promise.set_exception(CommitUnknownError(reason))
-        elif kind == AnswerKind.STORAGE_FULL:
+        elif kind == ResponseKind.STORAGE_FULL:
             promise.set_exception(StorageFullError(str(payload, "utf-8")))
-        elif kind == AnswerKind.OVERLOADED:
+        elif kind == ResponseKind.OVERLOADED:
             promise.set_exception(OverloadedError(str(payload, "utf-8")))
-        elif kind == AnswerKind.MAJORITY_LOST:
+        elif kind == ResponseKind.MAJORITY_LOST:
             promise.set_exception(MajorityLostError(str(payload, "utf-8")))
-        elif kind == AnswerKind.REGION:
+        elif kind == ResponseKind.REGION:
             promise.set_result(msgspec.msgpack.decode(payload, type=ClusterView))
-        elif kind in {AnswerKind.READY, AnswerKind.SYNCED}:
+        elif kind in {ResponseKind.READY, ResponseKind.SYNCED}:
             promise.set_result(None)
         else:
             promise.set_exception(CommitUnknownError(str(payload, "utf-8")))

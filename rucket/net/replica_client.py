@@ -1,4 +1,4 @@
-"""Implements the `Member` port over HTTPS. `rucket.wire.internode.replica_server` is the server.
+"""Implements the `BlobPeer` port over HTTPS. `rucket.wire.internode.replica_server` is the server.
 
 ::
 
@@ -47,7 +47,7 @@ from rucket.model.records import UNDECODABLE
 from rucket.net.http_client import FAILURES, IDLE_S_MAX
 from rucket.net.refused_connections import explain_certificate
 from rucket.ports.cluster import NodeReport, NodeWork
-from rucket.ports.copies import BlobHead, CopyUpload, Member, PendingRead, Room
+from rucket.ports.copies import BlobHead, BlobPeer, DiskUsage, PendingRead, ReplicaUpload
 from rucket.ports.jobs import JobStatus
 from rucket.ports.log import LogEntry
 from rucket.ports.spans import NO_SPAN, begin_span
@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from struct import Struct
 
     from rucket.model.names import BlobId
-    from rucket.net.http_client import Connection, HttpAnswer, HttpClient
+    from rucket.net.http_client import Connection, HttpClient, HttpResponse
     from rucket.ports.clock import Clock
     from rucket.ports.spans import Span
 
@@ -77,7 +77,7 @@ LOOK_S: Final = 0.5
 PATIENCE_S: Final = 1.0
 UPLOAD_WAITING_BYTES_MAX: Final = 4 * 1024 * 1024
 WAITING_BYTES_MAX: Final = 32 * 1024 * 1024
-DOOMED_MAX: Final = 100_000
+PENDING_DELETES_MAX: Final = 100_000
 
 _FAILURES: Final = (*FAILURES, ValueError)
 """ValueError is raised when another thread has shut down the connection."""
@@ -85,7 +85,7 @@ _FAILURES: Final = (*FAILURES, ValueError)
 _logger = logging.getLogger(__name__)
 
 
-class CopiesClient(Member):
+class ReplicaClient(BlobPeer):
     """A process's client for the replicas on a peer node.
 
     Args:
@@ -163,7 +163,7 @@ class CopiesClient(Member):
         """Probes the peer on a new connection."""
         try:
             with closing(self._client.connect()) as connection:
-                connection.ask("GET", PATH, {}, b"", READ_SIZE_BYTES_MAX)
+                connection.send_request("GET", PATH, {}, b"", READ_SIZE_BYTES_MAX)
         except _FAILURES as error:
             self.is_gone(error)
             return
@@ -204,14 +204,14 @@ class CopiesClient(Member):
         """
         if not self._is_away:
             try:
-                return self._client.take(timeout_s)
+                return self._client.acquire(timeout_s)
             except _FAILURES as error:
                 self.is_gone(error)
         raise self._unavailable()
 
-    def keep(self, connection: Connection, *, is_free: bool = True) -> None:
-        """See `HttpClient.keep`."""
-        self._client.keep(connection, is_free=is_free)
+    def release(self, connection: Connection, *, is_free: bool = True) -> None:
+        """See `HttpClient.release`."""
+        self._client.release(connection, is_free=is_free)
         if self._is_away or self._is_closed.is_set():
             self._client.close()  # the rest of the pool is already closed
 
@@ -232,7 +232,7 @@ class CopiesClient(Member):
         body: bytes = b"",
         headers: dict[str, str] | None = None,
         timeout_s: float = ANSWER_S,
-    ) -> HttpAnswer:
+    ) -> HttpResponse:
         """Sends a request and returns the peer's response.
 
         Raises:
@@ -241,7 +241,7 @@ class CopiesClient(Member):
         connection = self.connect(timeout_s)
         self.begin(connection)
         try:
-            answer = connection.ask(
+            answer = connection.send_request(
                 method, PATH + path, headers or {}, body, READ_SIZE_BYTES_MAX + 1
             )
         except _FAILURES as error:
@@ -251,10 +251,10 @@ class CopiesClient(Member):
             self.end(connection)
         # A node that does not know a request closes the connection if it has not read the body.
         is_refused = answer.status == HTTPStatus.METHOD_NOT_ALLOWED
-        self.keep(connection, is_free=answer.is_whole and not is_refused)
+        self.release(connection, is_free=answer.is_whole and not is_refused)
         return answer
 
-    def _refusal(self, answer: HttpAnswer) -> DeviceError:
+    def _refusal(self, answer: HttpResponse) -> DeviceError:
         reason = answer.body[:200].decode(errors="replace")
         return DeviceError(f"node {self.name} responded with status {answer.status}: {reason}")
 
@@ -364,8 +364,8 @@ class CopiesClient(Member):
         return NodeWork(*self._numbers("/work", WORK))
 
     @override
-    def room(self) -> Room:
-        return Room(*self._numbers("/room", ROOM))
+    def room(self) -> DiskUsage:
+        return DiskUsage(*self._numbers("/room", ROOM))
 
     def _numbers(self, path: str, numbers: Struct) -> tuple[Any, ...]:
         answer = self._ask("GET", path)
@@ -412,7 +412,7 @@ class CopiesClient(Member):
     def delete_soon(self, blob_ids: Sequence[BlobId]) -> None:
         """Queues deletions. If the peer is unreachable, it later removes the blobs as orphans."""
         with self.changed:
-            if self._is_away or len(self._doomed) > DOOMED_MAX:
+            if self._is_away or len(self._doomed) > PENDING_DELETES_MAX:
                 return
             self._doomed.extend(blob_ids)
             starts, self._is_deleting = not self._is_deleting, True
@@ -438,7 +438,7 @@ class CopiesClient(Member):
     def send_batch(self, batch: bytes, ended: Callable[[bool], None]) -> None:
         span = self._begin_span("send replicas")
         ended = _ending(span, ended)
-        if not self.wait_for_room(lambda: False):
+        if not self.wait_for_space(lambda: False):
             ended(False)  # noqa: FBT003 - a port calls it
             return
         self.count(len(batch))
@@ -463,11 +463,11 @@ class CopiesClient(Member):
     @override
     def send(
         self, blob_id: BlobId, size_bytes: int | None, ended: Callable[[bool], None]
-    ) -> CopyUpload:
+    ) -> ReplicaUpload:
         span = self._begin_span("send replica")
         return _Upload(self, blob_id, size_bytes, _ending(span, ended), span.headers)
 
-    def wait_for_room(self, is_enough: Callable[[], bool]) -> bool:
+    def wait_for_space(self, is_enough: Callable[[], bool]) -> bool:
         """Waits until the send queue has space or `is_enough` is true. Returns whether the peer is
         up.
 
@@ -512,7 +512,7 @@ class _PendingRead(PendingRead):
             return None
 
 
-class _Upload(CopyUpload):
+class _Upload(ReplicaUpload):
     """A blob upload in progress.
 
     The upload owns its connection until it ends. It occupies a thread only while it has data to
@@ -521,7 +521,7 @@ class _Upload(CopyUpload):
 
     def __init__(
         self,
-        client: CopiesClient,
+        client: ReplicaClient,
         blob_id: BlobId,
         size_bytes: int | None,
         ended: Callable[[bool], None],
@@ -544,7 +544,7 @@ class _Upload(CopyUpload):
     @override
     def write(self, piece: bytes) -> None:
         client = self._client
-        client.wait_for_room(lambda: self._is_over)
+        client.wait_for_space(lambda: self._is_over)
         with client.changed:
             while not self._is_over and self._waiting_bytes >= UPLOAD_WAITING_BYTES_MAX:
                 client.changed.wait()
@@ -630,7 +630,7 @@ class _Upload(CopyUpload):
             client.end(connection)
         if not piece:
             self._connection = None
-            client.keep(connection)
+            client.release(connection)
             self._end(has_it=True)
         with client.changed:
             if not self._is_over:

@@ -30,7 +30,7 @@ _PASSING: Final = frozenset(
 
 
 @dataclass(frozen=True, slots=True)
-class CollectorAnswer:
+class CollectorResponse:
     """A collector's response to an export request.
 
     Attributes:
@@ -70,7 +70,7 @@ class TraceCollector:
         self._resource = target.resource
         self.host = self._client.host
 
-    def take(self, spans: Sequence[FinishedSpan]) -> CollectorAnswer:
+    def take(self, spans: Sequence[FinishedSpan]) -> CollectorResponse:
         """Exports spans to the collector. Blocks.
 
         Raises:
@@ -80,7 +80,7 @@ class TraceCollector:
         client = self._client
         body = encode_spans(self._resource, spans)
         try:
-            status, answer, *_ = client.ask(
+            status, answer, *_ = client.send_request(
                 "POST",
                 client.path,
                 self._headers,
@@ -92,8 +92,8 @@ class TraceCollector:
         if status in _PASSING:
             raise DeliveryFailedError(f"the collector responded with status {status}")
         if status != HTTPStatus.OK:
-            return CollectorAnswer(len(spans), f"the collector responded with status {status}")
-        return CollectorAnswer(min(refused_count(answer), len(spans)))
+            return CollectorResponse(len(spans), f"the collector responded with status {status}")
+        return CollectorResponse(min(refused_count(answer), len(spans)))
 
     def close(self) -> None:
         """Closes the connection."""

@@ -143,7 +143,7 @@ class VaultTransit(KeyService):
                 "content-type": "application/json",
                 "x-vault-token": self._target.read_token(),
             }
-            status, content, *_ = self._client.ask(
+            status, content, *_ = self._client.send_request(
                 "POST",
                 f"{self._prefix}/{path}",
                 headers,

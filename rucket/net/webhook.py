@@ -58,7 +58,7 @@ class Webhook:
             digest = hmac.new(self._target.secret.encode(), body, hashlib.sha256).hexdigest()
             headers[SIGNATURE_HEADER] = f"sha256={digest}"
         try:
-            status, *_ = client.ask(
+            status, *_ = client.send_request(
                 "POST", client.path, headers, body, answer_size_bytes_max=_ANSWER_SIZE_BYTES_MAX
             )
         except FAILURES as error:

@@ -100,7 +100,7 @@ class BlobSource(Protocol):
         ...
 
 
-class BlobsOfDevice(BlobSource, Protocol):
+class DeviceBlobStore(BlobSource, Protocol):
     """The blobs on a single device. All methods block unless documented otherwise."""
 
     def create(self, storage_class: str, size_bytes_expected: int | None) -> BlobWriter:
@@ -144,7 +144,7 @@ class BlobsOfDevice(BlobSource, Protocol):
         ...
 
 
-class Blobs(BlobsOfDevice, Protocol):
+class Blobs(DeviceBlobStore, Protocol):
     """All blobs on a node. Run blocking calls on the thread pool of the device involved
     (`Tasks.run_on_device`).
     """
@@ -172,13 +172,13 @@ class Blobs(BlobsOfDevice, Protocol):
     def create(
         self, storage_class: str, size_bytes_expected: int | None, device: int | None = None
     ) -> BlobWriter:
-        """See `BlobsOfDevice.create`. Prefers `device`, a result of `device_for`, and falls back to
-        another device if that device is full or fails.
+        """See `DeviceBlobStore.create`. Prefers `device`, a result of `device_for`, and falls back
+        to another device if that device is full or fails.
         """
         ...
 
     def store_all(
         self, storage_class: str, bodies: Sequence[Buffer], device: int | None = None
     ) -> list[BlobId]:
-        """See `BlobsOfDevice.store_all`. `device` has the same meaning as in `create`."""
+        """See `DeviceBlobStore.store_all`. `device` has the same meaning as in `create`."""
         ...

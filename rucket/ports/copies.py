@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from rucket.ports.log import LogEntry
 
 
-class Room(NamedTuple):
+class DiskUsage(NamedTuple):
     """The used and total capacity of a node's devices."""
 
     used_bytes: int
@@ -32,7 +32,7 @@ class BlobHead(NamedTuple):
     data: bytes
 
 
-class CopyStore(Blobs, Protocol):
+class ReplicaStore(Blobs, Protocol):
     """A node's blob store, which also accepts replicas from peers. All methods block."""
 
     def take_copy(self, blob_id: BlobId, size_bytes: int | None) -> BlobWriter:
@@ -86,7 +86,7 @@ class CopyStore(Blobs, Protocol):
         ...
 
 
-class CopyUpload(Protocol):
+class ReplicaUpload(Protocol):
     """A blob that is being streamed to a peer. The result is reported to the caller exactly
     once.
     """
@@ -111,12 +111,12 @@ class PendingRead(Protocol):
 
     def wait(self, seconds: float) -> bytes | None:
         """Returns the bytes, or None if they have not arrived within `seconds`. Raises the same
-        errors as `Member.read`, within a bounded time.
+        errors as `BlobPeer.read`, within a bounded time.
         """
         ...
 
 
-class Member(Protocol):
+class BlobPeer(Protocol):
     """A peer node and the replicas that it stores. Thread-safe.
 
     Blocking calls have a timeout, and they do not block at all while the peer is known to be down.
@@ -138,7 +138,7 @@ class Member(Protocol):
 
     def send(
         self, blob_id: BlobId, size_bytes: int | None, ended: Callable[[bool], None]
-    ) -> CopyUpload:
+    ) -> ReplicaUpload:
         """Starts sending a blob. Does not block. `ended` is called on an arbitrary thread with
         whether the peer stored the blob durably.
         """
@@ -204,7 +204,7 @@ class Member(Protocol):
         """Returns the peer's report, or None if its release has no reports. Raises like `work`."""
         ...
 
-    def room(self) -> Room:
+    def room(self) -> DiskUsage:
         """Returns the used and total capacity of the peer's devices. Raises like `work`."""
         ...
 

@@ -34,7 +34,7 @@ class PeerRequest(msgspec.Struct, frozen=True):
     size_bytes: int = 0
 
 
-class PeerAnswer(msgspec.Struct, frozen=True):
+class PeerResponse(msgspec.Struct, frozen=True):
     """An HTTP response.
 
     Attributes:
@@ -58,7 +58,7 @@ class PeerCall(Protocol):
         """
         ...
 
-    def finish(self) -> PeerAnswer:
+    def finish(self) -> PeerResponse:
         """Returns the response. Call this after sending the body, or when the server rejects it.
 
         Raises:

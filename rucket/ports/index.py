@@ -148,7 +148,7 @@ class IndexReader(Protocol):
         ...
 
 
-class PatientReader(Protocol):
+class OffloadingReader(Protocol):
     """Read access from a worker thread, so that disk waits do not block the event loop."""
 
     def is_needed(self) -> bool:

@@ -31,7 +31,7 @@ ApplyEntries = Callable[[Sequence[LogEntry]], "Promise[None] | None"]
 RefusePayloads = Callable[[Sequence[bytes], "OperatingError"], None]
 
 
-class LogOfNode(Protocol):
+class LogReader(Protocol):
     """Read access to the log from outside the node process. All methods block."""
 
     def read(self, after: int, last: int, size_bytes_max: int) -> Sequence[LogEntry]:

@@ -38,7 +38,7 @@ class ForwardedRequest(msgspec.Struct, frozen=True):
     tls_version: str = ""
 
 
-class ForwardedAnswer(Protocol):
+class ForwardedResponse(Protocol):
     """A peer region's response to a forwarded request."""
 
     @property
@@ -72,7 +72,7 @@ class ForwardedStream(Protocol):
         """Send the next piece of the body."""
         ...
 
-    def finish(self) -> ForwardedAnswer:
+    def finish(self) -> ForwardedResponse:
         """End the body and wait for the response."""
         ...
 
@@ -81,7 +81,7 @@ class ForwardedStream(Protocol):
         ...
 
 
-class OtherRegion(Protocol):
+class PeerRegion(Protocol):
     """A client for a peer region.
 
     Every method raises RegionUnreachableError if the region does not respond in time, and
@@ -125,6 +125,6 @@ class OtherRegion(Protocol):
         """Aborts all requests in progress and closes all connections."""
         ...
 
-    def forward(self, request: ForwardedRequest) -> ForwardedAnswer:
+    def forward(self, request: ForwardedRequest) -> ForwardedResponse:
         """Forwards a client's request and returns the peer region's response."""
         ...

@@ -121,7 +121,7 @@ class Tasks(Protocol):
         ...
 
 
-async def work_through(
+async def for_each_concurrently(
     tasks: Tasks, items: Iterable[T], work: Callable[[T], Coroutine[Any, Any, None]], at_once: int
 ) -> None:
     """Runs `work` for each item, with at most `at_once` calls in progress, and waits for all calls.

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True, slots=True)
-class Acceptance:
+class AcceptResult:
     """The effect of accepting the index.
 
     Attributes:
@@ -61,7 +61,7 @@ class Acceptance:
 
 def accept_index(
     data_dir: Path, sealing_key: bytes | None, progress: Progress, *, is_confirmed: bool
-) -> Acceptance:
+) -> AcceptResult:
     """Computes the effect of accepting the index, and applies it if `is_confirmed`. After a crash,
     calling this again completes the operation.
 
@@ -132,7 +132,7 @@ def _newest_seen(disk: Disk, directories: list[str]) -> tuple[int, int]:
     return max(number for number, _ in found), max(hlc for _, hlc in found)
 
 
-def _acceptance(disk: Disk, directory: DataDirectory, position: int, seen: int) -> Acceptance:
+def _acceptance(disk: Disk, directory: DataDirectory, position: int, seen: int) -> AcceptResult:
     log_last: int | None = None
     damage = ""
     try:
@@ -148,7 +148,7 @@ def _acceptance(disk: Disk, directory: DataDirectory, position: int, seen: int) 
                     f"up to record {position}, so there is nothing to accept. Start the server"
                 )
     count = len(segment_names(disk, directory.log))
-    return Acceptance(position, log_last, damage, seen if seen > position else 0, count)
+    return AcceptResult(position, log_last, damage, seen if seen > position else 0, count)
 
 
 def _replaced_logs(disk: Disk, directory: str) -> list[str]:

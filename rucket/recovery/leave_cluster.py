@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True, slots=True)
-class Leaving:
+class LeaveResult:
     """The result of leaving a cluster.
 
     Attributes:
@@ -56,7 +56,7 @@ class Leaving:
     has_only_share: bool
 
 
-def leave_cluster(data_dir: Path, *, is_confirmed: bool) -> Leaving:
+def leave_cluster(data_dir: Path, *, is_confirmed: bool) -> LeaveResult:
     """Determines how much of the cluster's data a node has and, if `is_confirmed`, makes it a
     standalone server. After a crash, calling this again completes the operation.
 
@@ -68,7 +68,7 @@ def leave_cluster(data_dir: Path, *, is_confirmed: bool) -> Leaving:
         return asyncio.run(_leave(data_dir, is_confirmed=is_confirmed))
 
 
-async def _leave(data_dir: Path, *, is_confirmed: bool) -> Leaving:
+async def _leave(data_dir: Path, *, is_confirmed: bool) -> LeaveResult:
     disk, clock, random = OsDisk(), SystemClock(), SystemRandom()
     directory = DataDirectory(str(data_dir), disk)
     if not segment_names(disk, directory.journal):
@@ -93,7 +93,7 @@ async def _leave(data_dir: Path, *, is_confirmed: bool) -> Leaving:
         last = max(before, journal.sequence_number_at(end))
         members = sorted(name.partition("/")[0] for name in journal.members_at(journal.last_index))
         kept = f"{directory.journal}-left-{random.token_bytes(4).hex()}"
-        leaving = Leaving(tuple(members), last, last - before, kept, is_share)
+        leaving = LeaveResult(tuple(members), last, last - before, kept, is_share)
         if not is_confirmed:
             return leaving
         commands.catch_up(journal, end)

@@ -22,7 +22,7 @@ from rucket.model.errors import (
 )
 from rucket.recovery.exclusive_access import offline
 from rucket.state.rows import applied_position
-from rucket.store.checkpoints.files import list_checkpoints, look_at_checkpoint, verify_checkpoint
+from rucket.store.checkpoints.files import describe_checkpoint, list_checkpoints, verify_checkpoint
 from rucket.store.checkpoints.keeping import forget_checkpoints_after
 from rucket.store.index.replacement import (
     discard_unfinished,
@@ -58,7 +58,7 @@ class RebuildChoice:
 
 
 @dataclass(frozen=True, slots=True)
-class Rebuilt:
+class RebuildResult:
     """The result of a rebuild.
 
     Attributes:
@@ -72,7 +72,7 @@ class Rebuilt:
     old_position: int | None
 
 
-def rebuild_index(data_dir: Path, choice: RebuildChoice, progress: Progress) -> Rebuilt:
+def rebuild_index(data_dir: Path, choice: RebuildChoice, progress: Progress) -> RebuildResult:
     """Builds a new index next to the old index and then swaps it in. A crash at any point leaves
     either the old or the new index.
 
@@ -89,7 +89,7 @@ def rebuild_index(data_dir: Path, choice: RebuildChoice, progress: Progress) -> 
 
 def rebuild_locked_index(
     directory: DataDirectory, choice: RebuildChoice, progress: Progress
-) -> Rebuilt:
+) -> RebuildResult:
     """Like `rebuild_index`, for a caller that already holds the lock on the data directory."""
     disk = OsDisk()
     disk.make_directory(posixpath.dirname(directory.index))
@@ -108,7 +108,7 @@ def rebuild_locked_index(
         raise
     replace_index(disk, directory.index)
     forget_checkpoints_after(disk, directory.checkpoints, position)
-    return Rebuilt(position, start, old_position)
+    return RebuildResult(position, start, old_position)
 
 
 def _build(
@@ -138,7 +138,7 @@ def _choose(
     """Returns the checkpoint to start from, or None to rebuild from the log alone."""
     if choice.checkpoint is not None:
         try:
-            chosen = look_at_checkpoint(disk, str(choice.checkpoint))
+            chosen = describe_checkpoint(disk, str(choice.checkpoint))
         except FileNotFoundError as error:
             raise ConfigurationError(f"there is no checkpoint {choice.checkpoint}") from error
         if log is not None and not is_reached(chosen, log) and not choice.accept_loss:

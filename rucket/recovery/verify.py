@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from rucket.datadir.data_directory import SEALING_KEY_SIZE_BYTES, DataDirectory
-from rucket.datadir.key_registry import KeyRegister
-from rucket.datadir.member_registry import MemberRegister
+from rucket.datadir.key_registry import KeyRegistry
+from rucket.datadir.member_registry import MemberRegistry
 from rucket.devices.node_devices import NodeDevices, open_node_devices
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.blob_scrubbing import verify_blob
@@ -35,7 +35,7 @@ from rucket.store.blobs.blob_ids import coding_of
 from rucket.store.blobs.device_preparation import read_identity, read_registry
 from rucket.store.blobs.device_records import IDENTITY_NAME, DeviceUse
 from rucket.store.blobs.packed.segment_inspection import check_all_segments
-from rucket.store.checkpoints.files import SUFFIX, look_at_checkpoint, verify_checkpoint
+from rucket.store.checkpoints.files import SUFFIX, describe_checkpoint, verify_checkpoint
 from rucket.store.index.sqlite_index import SqliteIndexReader
 from rucket.store.rebuilding import is_reached
 from rucket.store.wal.reader import LogCheck, LogExtent, check_log
@@ -104,7 +104,7 @@ def _verify(data_dir: Path, sealing_key: bytes | None, progress: Progress) -> Ve
         for device in devices.by_number.values():
             check_segments(device.packed, index, report, progress)
         check_blobs(devices.blobs, index, report, progress)
-    _check_master_keys(KeyRegister(disk, directory.key_register), index, report)
+    _check_master_keys(KeyRegistry(disk, directory.key_register), index, report)
     if devices is not None:
         for quarantine in devices.quarantine_directories.values():
             _note_quarantine(Path(quarantine), report)
@@ -154,7 +154,7 @@ def _check_small_files(
     except (CorruptionError, UnknownFormatError) as error:
         report.add(Area.DIRECTORY, "rucket.json", str(error))
     try:
-        MemberRegister(OsDisk(), directory.members).read()
+        MemberRegistry(OsDisk(), directory.members).read()
     except (CorruptionError, UnknownFormatError) as error:
         report.add(Area.DIRECTORY, "state/members.json", str(error))
     if sealing_key is not None:
@@ -197,7 +197,7 @@ def _check_index(
     return True
 
 
-def _check_master_keys(register: KeyRegister, index: IndexCheck, report: VerifyReport) -> None:
+def _check_master_keys(register: KeyRegistry, index: IndexCheck, report: VerifyReport) -> None:
     """Compares the master keys that objects need with the key registry. This decrypts nothing, so
     it needs no master key.
     """
@@ -274,7 +274,7 @@ def check_checkpoints(
     for done, name in enumerate(names, start=1):
         path = posixpath.join(directory, name)
         try:
-            checkpoint = look_at_checkpoint(disk, path)
+            checkpoint = describe_checkpoint(disk, path)
             verify_checkpoint(disk, path)
         except CorruptionError as error:
             report.add(Area.CHECKPOINTS, name, error.detail)

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 LOOK_INTERVAL_S: Final = 2.0
 
 
-class RoomHealth:
+class CapacityHealth:
     """Checks the capacity periodically, starting with the first readiness probe.
 
     Args:

@@ -15,10 +15,10 @@ from rucket.state.outcomes import Committed, Conflicted, Rejected
 
 if TYPE_CHECKING:
     from rucket.model.records import Record
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 
-def new_commit_id(gateway: Gateway, *, is_replicated: bool = True) -> bytes:
+def new_commit_id(gateway: ServiceContext, *, is_replicated: bool = True) -> bytes:
     """Generates the ID of a command and of any version it creates (`rucket.model.commit_ids`)."""
     commit_id = gateway.random.token_bytes(ID_SIZE_BYTES)
     rank = gateway.settings.region_rank

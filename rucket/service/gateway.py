@@ -1,4 +1,4 @@
-"""The `Gateway`, which bundles the ports and settings that the service layer uses."""
+"""The `ServiceContext`, which bundles the ports and settings that the service layer uses."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ if TYPE_CHECKING:
     from rucket.ports.cluster import Cluster, RepairBacklog
     from rucket.ports.commits import Commits
     from rucket.ports.devices import Devices
-    from rucket.ports.index import IndexReader, PatientReader
+    from rucket.ports.index import IndexReader, OffloadingReader
     from rucket.ports.jobs import Jobs
-    from rucket.ports.log import LogOfNode
+    from rucket.ports.log import LogReader
     from rucket.ports.random import Random
-    from rucket.ports.regions import OtherRegion
+    from rucket.ports.regions import PeerRegion
     from rucket.ports.tasks import Tasks
 
 
@@ -127,7 +127,7 @@ def signing_regions(settings: ServiceSettings) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Gateway:
+class ServiceContext:
     """The ports and shared state that requests use.
 
     Attributes:
@@ -153,11 +153,11 @@ class Gateway:
     readers: OpenReaders = field(default_factory=OpenReaders)
     upload_memory: UploadMemory = field(default_factory=UploadMemory)
     blob_batcher: BlobBatcher = field(init=False)
-    patient_index: PatientReader | None = None
+    patient_index: OffloadingReader | None = None
     cluster: Cluster | None = None
     repair_backlog: RepairBacklog | None = None
-    open_log: Callable[[], LogOfNode] | None = None
-    distant: Mapping[str, OtherRegion] = field(default_factory=dict)
+    open_log: Callable[[], LogReader] | None = None
+    distant: Mapping[str, PeerRegion] = field(default_factory=dict)
     devices: Devices | None = None
     jobs: Jobs | None = None
     is_full_alone: Callable[[], bool] | None = None

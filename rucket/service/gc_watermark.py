@@ -12,7 +12,7 @@ from rucket.model.errors import OperatingError
 from rucket.state.rows import applied_position
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 PUBLISH_INTERVAL_S: Final = 1.0
 QUIET_S: Final = 3.0
@@ -23,7 +23,7 @@ BARRIER_S_MAX: Final = 3.0
 _logger = logging.getLogger(__name__)
 
 
-class FloorLease(Protocol):
+class WatermarkPublisher(Protocol):
     """The lease in which a process publishes its watermark. All calls block."""
 
     def publish(self, floor_hlc: int) -> None:
@@ -39,7 +39,7 @@ class FloorLease(Protocol):
 class StallDetector:
     """Distinguishes a stalled node from a node whose cluster is idle."""
 
-    def __init__(self, gateway: Gateway) -> None:
+    def __init__(self, gateway: ServiceContext) -> None:
         self._gateway = gateway
         self._applied_hlc: int | None = None
         self._current_s = 0.0
@@ -62,8 +62,8 @@ class StallDetector:
         return None
 
 
-async def publish_floor(
-    gateway: Gateway, lease: FloorLease, stalls: StallDetector | None = None
+async def publish_watermark(
+    gateway: ServiceContext, lease: WatermarkPublisher, stalls: StallDetector | None = None
 ) -> None:
     """Advances this process's watermark as far as possible and publishes it.
 
@@ -73,7 +73,9 @@ async def publish_floor(
         with gateway.index.snapshot() as snapshot:
             _, applied_hlc = applied_position(snapshot)
         stalled_s = None if stalls is None else await stalls.stalled_s(applied_hlc)
-        floor_hlc = gateway.readers.raise_floor(applied_hlc, gateway.clock.monotonic_s(), stalled_s)
+        floor_hlc = gateway.readers.raise_watermark(
+            applied_hlc, gateway.clock.monotonic_s(), stalled_s
+        )
         await gateway.tasks.run_blocking(lease.publish, floor_hlc)
     except OperatingError as error:
         _logger.warning(
@@ -83,9 +85,11 @@ async def publish_floor(
         )
 
 
-async def publish_floor_often(gateway: Gateway, lease: FloorLease) -> NoReturn:
+async def publish_watermark_periodically(
+    gateway: ServiceContext, lease: WatermarkPublisher
+) -> NoReturn:
     """Runs forever, publishing the watermark periodically."""
     stalls = StallDetector(gateway)
     while True:
         await gateway.tasks.sleep(PUBLISH_INTERVAL_S)
-        await publish_floor(gateway, lease, stalls)
+        await publish_watermark(gateway, lease, stalls)

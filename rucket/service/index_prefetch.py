@@ -1,4 +1,4 @@
-"""Reads the index without blocking other requests (`rucket.ports.index.PatientReader`)."""
+"""Reads the index without blocking other requests (`rucket.ports.index.OffloadingReader`)."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rucket.ports.index import ReadSnapshot
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 T = TypeVar("T")
 
 
-async def look(gateway: Gateway, find: Callable[[ReadSnapshot], T]) -> T:
+async def look(gateway: ServiceContext, find: Callable[[ReadSnapshot], T]) -> T:
     """Runs `find` on a new snapshot. Other threads must not use objects that `find` modifies."""
     patient = gateway.patient_index
     if patient is not None and patient.is_needed():
@@ -25,7 +25,7 @@ async def look(gateway: Gateway, find: Callable[[ReadSnapshot], T]) -> T:
         return find(snapshot)
 
 
-async def fetch(gateway: Gateway, find: Callable[[ReadSnapshot], object]) -> None:
+async def fetch(gateway: ServiceContext, find: Callable[[ReadSnapshot], object]) -> None:
     """Prefetches the rows that `find` reads, before they are read on the event loop."""
     patient = gateway.patient_index
     if patient is not None and patient.is_needed():

@@ -66,7 +66,9 @@ class OpenReaders:
         self._current.open_count += 1
         return self._current
 
-    def raise_floor(self, applied_hlc: int, now_s: float, stalled_s: float | None = None) -> int:
+    def raise_watermark(
+        self, applied_hlc: int, now_s: float, stalled_s: float | None = None
+    ) -> int:
         """Returns this process's watermark, given that its index has reached `applied_hlc`.
 
         Args:

@@ -11,12 +11,14 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.model.names import BlobId
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 BARRIER_S_MAX: Final = 2.0
 
 
-async def permit_peer_deletion(gateway: Gateway, blob_ids: Sequence[BlobId]) -> removal.Permit:
+async def permit_peer_deletion(
+    gateway: ServiceContext, blob_ids: Sequence[BlobId]
+) -> removal.Permit:
     """Permits the deletion of all requested blobs except those that a current index references.
 
     A node that cannot catch up deletes all of the blobs. If its disk is full, the node needs the

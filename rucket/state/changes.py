@@ -165,7 +165,7 @@ def _version_made(
     return VersionChange(command.bucket_id, command.bucket_name, command.key, version)
 
 
-def is_told_here(snapshot: Snapshot, command: Command) -> bool:
+def is_replicated_from_here(snapshot: Snapshot, command: Command) -> bool:
     """Returns whether this region is responsible for replicating a command's changes.
 
     Changes from other regions are not forwarded, except for a bucket or user whose merged state

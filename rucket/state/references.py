@@ -33,7 +33,7 @@ def any_garbage(content: Content, transaction: Transaction) -> bool:
     )
 
 
-def may_be_named(content: Content, transaction: Transaction, *, is_shared: bool) -> bool:
+def may_be_referenced(content: Content, transaction: Transaction, *, is_shared: bool) -> bool:
     """Returns whether a row may reference these blobs. Shared blobs must be in use, and none
     garbage.
     """

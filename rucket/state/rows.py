@@ -89,8 +89,8 @@ TRANSFERS_ID = 0
 ID.
 """
 
-_REMEMBERED_BUCKETS_MAX = 64
-_REMEMBERED_OBJECTS_MAX = 4096
+_CACHED_BUCKETS_MAX = 64
+_CACHED_OBJECTS_MAX = 4096
 _U16 = struct.Struct(">H")
 _U32 = struct.Struct(">I")
 _U64 = struct.Struct(">Q")
@@ -162,7 +162,7 @@ class Codec(Generic[T]):
         return [self.decode(value) for value in values]
 
 
-class GrownCodec(Codec[T]):
+class ExtensibleCodec(Codec[T]):
     """A `Codec` for records that have gained fields in later releases.
 
     New fields are omitted while they have their default values, so that older nodes produce
@@ -198,8 +198,8 @@ UPLOAD = Codec(MultipartUpload)
 PART = Codec(Part)
 COMPLETED_UPLOAD = Codec(CompletedUpload)
 USER = Codec(User)
-ACCESS_KEY = GrownCodec(AccessKey, 5)
-REGION_NODE = GrownCodec(ClusterNode, 6)
+ACCESS_KEY = ExtensibleCodec(AccessKey, 5)
+REGION_NODE = ExtensibleCodec(ClusterNode, 6)
 AGREED_PLACEMENT = Codec(AgreedPlacement)
 STREAM_POSITION = Codec(StreamPosition)
 TOMBSTONE = Codec(Tombstone)
@@ -352,8 +352,8 @@ def access_key_attribute(user_name: str, access_key_id: str = "") -> bytes:
 
 # Every request reads its bucket's row, which is almost always the same as in the previous request.
 # Frequently read object rows arrive as identical bytes too (`rucket.store.index.caching_reader`).
-_bucket = lru_cache(maxsize=_REMEMBERED_BUCKETS_MAX)(BUCKET.decode)
-_object = lru_cache(maxsize=_REMEMBERED_OBJECTS_MAX)(OBJECT.decode)
+_bucket = lru_cache(maxsize=_CACHED_BUCKETS_MAX)(BUCKET.decode)
+_object = lru_cache(maxsize=_CACHED_OBJECTS_MAX)(OBJECT.decode)
 
 
 def find_bucket(snapshot: Snapshot, name: str) -> BucketInfo | None:

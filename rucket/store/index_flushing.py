@@ -53,19 +53,19 @@ async def flush_often(store: FlushedStore, tasks: Tasks) -> NoReturn:
     If the disk is full, the flush is retried after the interval. The first flush is immediate,
     because records applied by a killed process are not yet durable.
     """
-    durable, waited_s, has_room = 0, INTERVAL_S, True
+    durable, waited_s, has_free_space = 0, INTERVAL_S, True
     while True:
         await tasks.sleep(LOOK_INTERVAL_S)
         waited_s += LOOK_INTERVAL_S
         shown = store.applied_sequence_number
         if store.replay_s >= SYNC_AFTER_S or (waited_s >= INTERVAL_S and shown != durable):
-            has_room = await flush_if_there_is_room(store, is_told=not has_room)
-            if has_room:
+            has_free_space = await try_flush(store, is_told=not has_free_space)
+            if has_free_space:
                 durable = shown
             waited_s = 0.0
 
 
-async def flush_if_there_is_room(store: FlushedStore, *, is_told: bool = False) -> bool:
+async def try_flush(store: FlushedStore, *, is_told: bool = False) -> bool:
     """Flushes the index. Returns False if the disk is full.
 
     Until a flush succeeds, the WAL retains the records that the index could lose.

@@ -46,8 +46,8 @@ def decode_lease(data: bytes) -> tuple[int, int] | None:
     return floor_hlc, publication
 
 
-class LeaseFile:
-    """The `FloorLease` of a process. All calls block and must not run concurrently.
+class WatermarkFile:
+    """The `WatermarkPublisher` of a process. All calls block and must not run concurrently.
 
     Args:
         directory: The directory of all lease files, created on demand.
@@ -62,7 +62,7 @@ class LeaseFile:
         self._publication = 0
 
     def publish(self, floor_hlc: int) -> None:
-        """See `FloorLease.publish`."""
+        """See `WatermarkPublisher.publish`."""
         self._publication += 1
         content = encode_lease(floor_hlc, self._publication)
         if self._file is not None:
@@ -99,7 +99,7 @@ class _Seen:
     is_reported: bool = False
 
 
-class LeaseFiles:
+class WatermarkFiles:
     """Reads all lease files of a node. All calls block.
 
     Args:

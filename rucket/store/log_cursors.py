@@ -86,7 +86,7 @@ class LogCursors:
         return posixpath.join(self._directory, name + _SUFFIX)
 
 
-class LogNeededByCursors:
+class CursorLogRetention:
     """Reports to `rucket.store.store.Store` which part of the WAL the consumers still need.
 
     Args:
@@ -129,12 +129,12 @@ class ClosableIndex(IndexReader, Protocol):
         ...
 
 
-class LogNeededByStreams:
+class StreamLogRetention:
     """Reports which part of the WAL the streams still need.
 
     Args:
         open_index: Opens a separate index reader, because this class runs in another thread.
-        backlog_bytes_max: See `LogNeededByCursors`.
+        backlog_bytes_max: See `CursorLogRetention`.
         own_backlogs: Overrides of `backlog_bytes_max`, keyed by stream name.
     """
 
@@ -151,7 +151,7 @@ class LogNeededByStreams:
         self._own_backlogs = own_backlogs
 
     def first_needed(self) -> int | None:
-        """See `LogNeededByCursors.first_needed`."""
+        """See `CursorLogRetention.first_needed`."""
         with contextlib.closing(self._open_index()) as index, index.snapshot() as snapshot:
             found = stream_positions(snapshot)
         first_by_backlog: dict[int, int] = {}

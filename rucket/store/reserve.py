@@ -107,31 +107,32 @@ class Reserve:
     """The reserve on the disk that holds the WAL and the index. Calls block briefly.
 
     Attributes:
-        has_room: Whether commands that store data are accepted, as of the last call to `look`.
+        has_free_space: Whether commands that store data are accepted, as of the last call to
+            `look`.
     """
 
     def __init__(self, disk: Disk, directory: str) -> None:
         self._disk = disk
         self._directory = directory
         self._path = posixpath.join(directory, RESERVE_NAME)
-        self.has_room = True
+        self.has_free_space = True
 
     def look(self) -> None:
         """Checks the free space, and creates the reserve file if it is missing and fits."""
-        had_room = self.has_room
+        had_room = self.has_free_space
         try:
-            self.has_room = self._look()
+            self.has_free_space = self._look()
         except StorageFullError:
-            self.has_room = False
+            self.has_free_space = False
         except (DeviceError, FileNotFoundError):
-            self.has_room = True  # The next write will hit the error and report it.
-        if had_room and not self.has_room:
+            self.has_free_space = True  # The next write will hit the error and report it.
+        if had_room and not self.has_free_space:
             _logger.error(
                 "the disk of %s is full: writes are answered 503 until space is freed. Reads, "
                 "deletions, upload aborts and lifecycle rules continue",
                 self._directory,
             )
-        elif not had_room and self.has_room:
+        elif not had_room and self.has_free_space:
             _logger.warning("the disk of %s has free space again", self._directory)
 
     def _look(self) -> bool:
@@ -165,7 +166,7 @@ class Reserve:
             self._disk.sync_directory(self._directory)
         except (OperatingError, FileNotFoundError):
             return False
-        self.has_room = False
+        self.has_free_space = False
         _logger.error(
             "the disk of %s has no room left: its reserve is used, for deletions only",
             self._directory,

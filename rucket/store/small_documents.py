@@ -127,12 +127,12 @@ def replace_small_file(disk: Disk, path: str, data: Buffer) -> None:
         StorageFullError, DeviceError: The file cannot be written. The old file is kept.
     """
     # The file is renamed only after the sync, so a file at `path` is always complete.
-    write_anew(disk, path + _UNFINISHED_SUFFIX, data)
+    rewrite_file(disk, path + _UNFINISHED_SUFFIX, data)
     disk.rename(path + _UNFINISHED_SUFFIX, path)
     disk.sync_directory(posixpath.dirname(path))
 
 
-def write_anew(disk: Disk, path: str, data: Buffer) -> None:
+def rewrite_file(disk: Disk, path: str, data: Buffer) -> None:
     """Writes and syncs a file, replacing any file left by a crash. Blocks.
 
     The directory is not synced.

@@ -48,7 +48,7 @@ if TYPE_CHECKING:
     Done = Callable[[Outcome | OperatingError], None]
 
 _REPLAY_ENTRIES_PER_TRANSACTION = 2000
-_ROOM_POLL_INTERVAL_S = 0.5
+_SPACE_POLL_INTERVAL_S = 0.5
 
 _logger = logging.getLogger(__name__)
 
@@ -57,7 +57,7 @@ class CommandRefusedError(OperatingError):
     """The payload is not a command that this node understands. Nothing was changed."""
 
 
-class NeedsLog(Protocol):
+class LogRetention(Protocol):
     """A consumer for which part of the log must be retained."""
 
     def first_needed(self) -> int | None:
@@ -82,7 +82,7 @@ class Store:
         index: Index,
         tasks: Tasks,
         clock: Clock,
-        log_users: Sequence[NeedsLog] = (),
+        log_users: Sequence[LogRetention] = (),
         row_source: CheckpointSource | None = None,
         reserve: Reserve | None = None,
         before_commit: Callable[[Transaction], None] | None = None,
@@ -212,7 +212,7 @@ class Store:
         assert self._recent is not None, "recover comes first"
         self._running = True
         try:
-            await self._log.run(self._apply_when_there_is_room, self._refuse)
+            await self._log.run(self._apply_when_space_is_free, self._refuse)
         finally:
             self._running = False
 
@@ -284,7 +284,7 @@ class Store:
         if self._unapplied:
             done(StorageFullError("no space left for the index. Free up or add disk space"))
             return
-        if self._reserve is not None and not self._reserve.has_room and stores(command):
+        if self._reserve is not None and not self._reserve.has_free_space and stores(command):
             done(
                 StorageFullError(
                     "the remaining space is reserved for deletions. Free up or add disk space"
@@ -321,7 +321,7 @@ class Store:
             for done in self._waiting.pop(commit_id, ()):
                 done(outcome)
 
-    def _apply_when_there_is_room(self, entries: Sequence[LogEntry]) -> Promise[None] | None:
+    def _apply_when_space_is_free(self, entries: Sequence[LogEntry]) -> Promise[None] | None:
         if self._unapplied:
             self._postpone(entries)
             return None
@@ -362,7 +362,7 @@ class Store:
 
     async def _apply_later(self) -> None:
         while self._unapplied:
-            await self._tasks.sleep(_ROOM_POLL_INTERVAL_S)
+            await self._tasks.sleep(_SPACE_POLL_INTERVAL_S)
             batch = self._unapplied[:_REPLAY_ENTRIES_PER_TRANSACTION]
             try:
                 self._forget_unapplied_outcomes()

@@ -31,7 +31,7 @@ from rucket.model.errors import (
 )
 from rucket.ports.asgi import FORWARDED_BUCKET, ClientGoneError
 from rucket.service.authorization.requester import ANONYMOUS
-from rucket.service.capacity_health import RoomHealth
+from rucket.service.capacity_health import CapacityHealth
 from rucket.service.geo.placement import placement_of
 from rucket.service.index_prefetch import fetch
 from rucket.service.quorum_health import QuorumHealth
@@ -50,11 +50,11 @@ from rucket.wire.http.url_headers import with_carried_headers
 from rucket.wire.iam import api as iam
 from rucket.wire.s3 import s3_control
 from rucket.wire.s3.authentication import authenticate, authenticate_account
-from rucket.wire.s3.cross_region.request_routing import answer_near_or_far
+from rucket.wire.s3.cross_region.request_routing import execute_in_responsible_region
 from rucket.wire.s3.exchange import Exchange, close_pieces
 from rucket.wire.s3.objects.object_request import read_rows_of
-from rucket.wire.s3.operational_errors import passing_answer
-from rucket.wire.s3.protocol.body import NO_BODY, RequestBody, read_promises, read_small
+from rucket.wire.s3.operational_errors import transient_error_response
+from rucket.wire.s3.protocol.body import NO_BODY, RequestBody, parse_declared_digests, read_small
 from rucket.wire.s3.protocol.cors import cors_headers
 from rucket.wire.s3.protocol.error_document import marker_headers, render, status_of
 from rucket.wire.s3.protocol.operation import S3Request, S3Response
@@ -66,7 +66,7 @@ from rucket.wire.s3.protocol.request_observer import (
 )
 from rucket.wire.s3.protocol.unsupported_headers import refuse_unsupported_headers
 from rucket.wire.s3.routing import PREFLIGHT, find_route
-from rucket.wire.s3.slow_responses import SILENCE_S_MAX, answer_in_time
+from rucket.wire.s3.slow_responses import SILENCE_S_MAX, respond_with_keepalive
 from rucket.wire.s3.website.endpoint import show_error, show_page
 from rucket.wire.s3.website.error_pages import error_page
 from rucket.wire.sigv4.canonical_request import SignedRequest
@@ -76,7 +76,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.asgi import Application, Receive, Scope, Send
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.wire.http.request_target import QueryParameters
     from rucket.wire.s3.protocol.operation import Body
     from rucket.wire.sigv4.signature import SigningContext
@@ -95,7 +95,7 @@ _METHODS_WITHOUT_BODY = frozenset({"GET", "HEAD", "DELETE"})
 
 
 def make_app(
-    gateway: Gateway,
+    gateway: ServiceContext,
     observer: RequestObserver | None = None,
     silence_s_max: float = SILENCE_S_MAX,
 ) -> Application:
@@ -108,7 +108,9 @@ def make_app(
 
 
 class _S3Application:
-    def __init__(self, gateway: Gateway, observer: RequestObserver, silence_s_max: float) -> None:
+    def __init__(
+        self, gateway: ServiceContext, observer: RequestObserver, silence_s_max: float
+    ) -> None:
         self._gateway = gateway
         self._silence_s_max = silence_s_max
         self._observer = observer
@@ -121,7 +123,7 @@ class _S3Application:
             None if cluster is None else QuorumHealth(cluster, gateway.tasks, gateway.clock)
         )
         is_full_alone = gateway.is_full_alone
-        self._room = None if is_full_alone is None else RoomHealth(is_full_alone, gateway.tasks)
+        self._room = None if is_full_alone is None else CapacityHealth(is_full_alone, gateway.tasks)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         exchange = Exchange(self._gateway, scope, receive, send)
@@ -167,7 +169,7 @@ class _S3Application:
         except S3Error as error:
             return self._error_response(exchange, error)
         except Exception as error:  # noqa: BLE001 - outermost: the client gets an answer
-            passing = passing_answer(error) if isinstance(error, OperatingError) else None
+            passing = transient_error_response(error) if isinstance(error, OperatingError) else None
             if passing is None:
                 self._observer.crashed(exchange.request_id, exchange.operation, error)
             if isinstance(error, StorageFullError) and self._gateway.cluster is not None:
@@ -304,12 +306,14 @@ class _S3Application:
         if request.bucket is not None:
             await fetch(gateway, partial(read_rows_of, request))
         if gateway.distant:
-            work: Awaitable[S3Response] = answer_near_or_far(exchange, request, gateway, route)
+            work: Awaitable[S3Response] = execute_in_responsible_region(
+                exchange, request, gateway, route
+            )
         else:
             work = route.run(request, gateway)
         if route.may_take_long:
             answer = self._answer(exchange, work)
-            return await answer_in_time(gateway.tasks, answer, self._silence_s_max)
+            return await respond_with_keepalive(gateway.tasks, answer, self._silence_s_max)
         return await work
 
     def _request(
@@ -348,7 +352,9 @@ class _S3Application:
     ) -> Body:
         if exchange.incoming.has_ended and exchange.method in _METHODS_WITHOUT_BODY:
             return NO_BODY
-        promises = read_promises(headers, context, checksum_covers_body=checksum_covers_body)
+        promises = parse_declared_digests(
+            headers, context, checksum_covers_body=checksum_covers_body
+        )
         return RequestBody(
             exchange.incoming,
             headers,

@@ -72,7 +72,7 @@ class WholeLog:
     """Somebody who needs all of the log."""
 
     def first_needed(self) -> int:
-        """See `NeedsLog.first_needed`."""
+        """See `LogRetention.first_needed`."""
         return 1
 
 

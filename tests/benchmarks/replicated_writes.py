@@ -25,7 +25,7 @@ from tests.unit.cluster.loopback_cluster import HOST, Node, ServiceLoop, members
 if TYPE_CHECKING:
     from multiprocessing.connection import Connection
 
-    from rucket.net.replica_client import CopiesClient
+    from rucket.net.replica_client import ReplicaClient
 
 MIB = 1024 * 1024
 
@@ -72,7 +72,7 @@ def measure(root: Path, member_count: int, size_bytes: int, blob_count: int) -> 
         processes.append(process)
         pipes.append(ours)
     own = Node(root, "own", None)
-    clients: list[CopiesClient] = []
+    clients: list[ReplicaClient] = []
     for pipe in pipes:
         own.port = pipe.recv()
         clients.append(own.client())

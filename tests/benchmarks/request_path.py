@@ -24,12 +24,12 @@ from pathlib import Path
 from loadtests.bench.gate import Cost
 from loadtests.bench.yardstick import measure_yardstick_s
 from rucket.config.sources import load_settings
-from rucket.daemon.process import spare_memory
+from rucket.daemon.process import tune_memory
 from rucket.daemon.telemetry.request_recorder import RequestRecorder
 from rucket.daemon.wiring.build import build_bucket_logs, build_gateway, build_node
 from rucket.devices.node_devices import prepare_node_devices
 from rucket.ports.asgi import Application, Message, Scope
-from rucket.store.index.row_stamps import SIZE_BYTES, RowStamps
+from rucket.store.index.row_stamps import SIZE_BYTES, RowVersions
 from rucket.wire.app import make_app
 from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.signer import SigningCredentials, sign_headers
@@ -175,7 +175,7 @@ class Client:
 async def _server(data_dir: Path) -> AsyncIterator[Client]:
     settings = load_settings(None, {"storage": {"data_dir": str(data_dir)}})
     prepare_node_devices(settings.storage)
-    row_stamps = RowStamps(bytearray(SIZE_BYTES))
+    row_stamps = RowVersions(bytearray(SIZE_BYTES))
     node = build_node(settings, row_stamps)
     node.log.open()
     node.store.recover()
@@ -282,7 +282,7 @@ def main() -> int:
     parser.add_argument("--only", default="", help="requests whose name has this in it")
     parser.add_argument("--profile", action="store_true", help="and where the time goes")
     arguments = parser.parse_args()
-    spare_memory()  # as a server does: some requests cost several times as much without
+    tune_memory()  # as a server does: some requests cost several times as much without
     with tempfile.TemporaryDirectory(prefix="rucket-requests-") as name:
         costs = asyncio.run(measure(Path(name), arguments.only, profiles=arguments.profile))
     for cost in costs:

@@ -31,7 +31,7 @@ from rucket.state.outcomes import Committed, Outcome
 from rucket.state.rows import bucket_prefix, object_row_key
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
 from rucket.store.index_flushing import flush_often
-from rucket.store.store import NeedsLog, Store
+from rucket.store.store import LogRetention, Store
 from rucket.store.wal.wal import Wal
 from tests.benchmarks.small_objects import SmallObjects
 
@@ -93,7 +93,7 @@ class Node:
     together.
     """
 
-    def __init__(self, directory: Path, log_users: Sequence[NeedsLog] = ()) -> None:
+    def __init__(self, directory: Path, log_users: Sequence[LogRetention] = ()) -> None:
         disk = OsDisk()
         self.index_path = directory / "index" / "index.db"
         self.log_directory = directory / "wal"

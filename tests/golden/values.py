@@ -121,7 +121,7 @@ from rucket.store.backup_manifest import BACKUP_MANIFEST, BackupManifest
 from rucket.store.backups.blob_pieces import encode_piece
 from rucket.store.backups.manifest import CLUSTER_BACKUP, ClusterBackup, RowChunk, name_at
 from rucket.store.blobs.blob_file_format import encode_tail
-from rucket.store.blobs.blob_ids import PackedBirth, packed_blob_id
+from rucket.store.blobs.blob_ids import PackedOrigin, packed_blob_id
 from rucket.store.blobs.device_records import (
     DEVICE_IDENTITY,
     DEVICE_REGISTRY,
@@ -283,7 +283,7 @@ MOVED_PLACES = {4096: Place(3, OTHER_ID[:6], 8192), 1 << 30: Place(3, ID[6:12], 
 def _packed_segment() -> bytes:
     segment = encode_segment_header(PackedSegmentHeader(3, PACKED_SEGMENT_ID)).ljust(4096, b"\0")
     for body in PACKED_BODIES:
-        blob_id = packed_blob_id(PackedBirth(3, PACKED_SEGMENT_ID, len(segment)))
+        blob_id = packed_blob_id(PackedOrigin(3, PACKED_SEGMENT_ID, len(segment)))
         header = RecordHeader(blob_id, len(body), 131_072, 1_790_000_000_000, (crc32c(body),))
         encoded = encode_record_header(header, PACKED_SEGMENT_ID, len(segment))
         if b"deleted" in body:

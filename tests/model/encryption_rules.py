@@ -14,7 +14,7 @@ from rucket.service.encryption.key_ring import KeyRing, MasterKey
 from rucket.service.encryption.object_encryption import ObjectEncryption
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from tests.model.node import Node
     from tests.model.reference import Reference
     from tests.model.requests import Client
@@ -63,7 +63,7 @@ class _Quiet:
         """See `RotationMetrics.looked_at`."""
 
 
-async def _rotate(gateway: Gateway) -> None:
+async def _rotate(gateway: ServiceContext) -> None:
     ring = gateway.encryption.ring
     if ring is None:
         return

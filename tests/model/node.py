@@ -10,7 +10,7 @@ from rucket.disk.os_disk import OsDisk
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption
-from rucket.service.gateway import Gateway, ServiceSettings
+from rucket.service.gateway import ServiceContext, ServiceSettings
 from rucket.state.commands import RaiseClusterVersion
 from rucket.state.rules.abandoned_blobs import ABANDONS_BLOBS
 from rucket.store.blobs.file_blobs import FileBlobs
@@ -130,7 +130,7 @@ class Node:
         self.replayed = self.store.recover()
         self._running = asyncio.ensure_future(self.store.run())
         self._reader = SqliteIndexReader(str(self.index_path))
-        self.gateway = Gateway(
+        self.gateway = ServiceContext(
             index=self._reader,
             commits=_StoreCommits(self.store),
             blobs=OnlyDevice(
@@ -148,7 +148,7 @@ class Node:
         self._encryption = encryption
         self.gateway = replace(self.gateway, encryption=encryption)
 
-    def gateway_much_later(self) -> Gateway:
+    def gateway_much_later(self) -> ServiceContext:
         """The same gateway at a time when every orphan is old enough. Files have the system's
         time, whatever the node's clock says. Raises the cluster version as a server's start does.
         """

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, Content
     from rucket.ports.blobs import Blobs
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 _ROW_COUNT_MAX = 100_000
 _REMOVAL_TRY_COUNT = 5
@@ -42,7 +42,7 @@ class RowsDisagreeError(SimulationError):
     """Rows contradict each other, or the blobs."""
 
 
-def check_rows(gateway: Gateway, may_be_lost: Collection[BlobId] = ()) -> set[bytes]:
+def check_rows(gateway: ServiceContext, may_be_lost: Collection[BlobId] = ()) -> set[bytes]:
     """Recounts what the rows say, and opens every blob they name.
 
     Returns:
@@ -144,7 +144,7 @@ def _check_blob(blobs: Blobs, blob_id: BlobId, size_bytes: int) -> None:
 
 
 async def check_that_nothing_is_left_over(
-    gateway: Gateway, may_be_lost: Collection[BlobId] = ()
+    gateway: ServiceContext, may_be_lost: Collection[BlobId] = ()
 ) -> None:
     """Has garbage and orphans removed, at a time when all orphans are old enough; then the blobs on
     disk are those the rows name. Not always at once: what is deleted while a segment is compacted
@@ -170,7 +170,7 @@ async def check_that_nothing_is_left_over(
     raise RowsDisagreeError(f"{len(on_disk)} blobs are on disk, {len(needed)} are needed")
 
 
-def needs_any(gateway: Gateway, bucket: str, key: str, blob_ids: Collection[BlobId]) -> bool:
+def needs_any(gateway: ServiceContext, bucket: str, key: str, blob_ids: Collection[BlobId]) -> bool:
     """Whether an object needs one of the blobs."""
     with gateway.index.snapshot() as snapshot:
         info = find_bucket(snapshot, bucket)

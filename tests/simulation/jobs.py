@@ -11,8 +11,8 @@ from tests.simulator.errors import SimulationError
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rucket.jobs.runner import Job, Turn
-    from rucket.service.gateway import Gateway
+    from rucket.jobs.runner import Job, StepResult
+    from rucket.service.gateway import ServiceContext
 
 
 class PausedJobRunsError(SimulationError):
@@ -39,12 +39,12 @@ class _Witness:
         (self.paused_names.add if is_paused else self.paused_names.discard)(name)
 
 
-def run_jobs(gateway: Gateway, jobs: Sequence[Job]) -> None:
+def run_jobs(gateway: ServiceContext, jobs: Sequence[Job]) -> None:
     """Has a process do its jobs, as `rucket.daemon.maintenance` does."""
     witness = _Witness()
 
     def watched(job: Job) -> Job:
-        async def step() -> Turn:
+        async def step() -> StepResult:
             if job.name in witness.paused_names:
                 raise PausedJobRunsError(f"{job.title} is paused, and runs")
             return await job.step()

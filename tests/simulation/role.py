@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Protocol
 
-from rucket.cluster.log.consensus_state import BeginsAgainError
+from rucket.cluster.log.consensus_state import RestartRequiredError
 from rucket.model.errors import DeviceError, LogFailedError, StorageFullError
 from tests.simulator.errors import SimulationError
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 _RESTART_DELAY_S_MAX = 0.2
 _FAILURES_IN_A_ROW_MAX = 20
-_EXPECTED_ENDS = (LogFailedError, DeviceError, BeginsAgainError, StorageFullError)
+_EXPECTED_ENDS = (LogFailedError, DeviceError, RestartRequiredError, StorageFullError)
 
 
 class ProcessFailedError(SimulationError):

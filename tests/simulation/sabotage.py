@@ -18,7 +18,7 @@ from rucket.ports.log import LogEntry
 from rucket.service.open_readers import OpenReaders
 from rucket.state.events import event_of
 from rucket.state.rows import applied_position
-from rucket.store.index.row_stamps import SIZE_BYTES, RowStamps
+from rucket.store.index.row_stamps import SIZE_BYTES, RowVersions
 from rucket.store.sync_strategy import ALWAYS, SyncMode, SyncStrategy
 from tests.simulation.event_witness import (
     EventSkippedError,
@@ -202,9 +202,9 @@ def forget_refusals(settings: WorldSettings) -> WorldSettings:
 class HastyReaders(OpenReaders):
     """Reads of which the open ones don't count."""
 
-    def raise_floor(self, applied_hlc: int, now_s: float) -> int:
-        """See `OpenReaders.raise_floor`."""
-        super().raise_floor(applied_hlc, now_s)
+    def raise_watermark(self, applied_hlc: int, now_s: float) -> int:
+        """See `OpenReaders.raise_watermark`."""
+        super().raise_watermark(applied_hlc, now_s)
         return applied_hlc
 
 
@@ -282,14 +282,14 @@ class VersionlessIndex(ForgetfulIndex):
             yield _WithoutOldVersions(transaction)
 
 
-class SilentStamps(RowStamps):
+class SilentStamps(RowVersions):
     """Stamps that tell nobody what has changed, so that gateways believe what they remember."""
 
     def __init__(self) -> None:
         super().__init__(bytearray(SIZE_BYTES))
 
     def changes(self, table: Table, key: bytes) -> None:
-        """See `RowStamps.changes`."""
+        """See `RowVersions.changes`."""
 
 
 PLANTED_BUGS = {

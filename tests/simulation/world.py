@@ -27,23 +27,23 @@ from rucket.model.errors import CorruptionError, DeviceError, OperatingError
 from rucket.net.commit_server import CommitServer
 from rucket.net.remote_commits import RemoteCommits
 from rucket.ports.jobs import JobName
-from rucket.service.gateway import ConfiguredUser, Gateway, ServiceSettings
-from rucket.service.gc_watermark import publish_floor, publish_floor_often
+from rucket.service.gateway import ConfiguredUser, ServiceContext, ServiceSettings
+from rucket.service.gc_watermark import publish_watermark, publish_watermark_periodically
 from rucket.state.rules.stream_rules import stream_position
 from rucket.store.blobs.blob_ids import packed_id_prefix
 from rucket.store.blobs.device_blobs import DeviceBlobs
-from rucket.store.blobs.device_marks import DeviceMarks, Mark
-from rucket.store.blobs.device_preparation import DevicePlaces, NodeOfDevices, prepare_devices
+from rucket.store.blobs.device_marks import DeviceFlag, DeviceFlags
+from rucket.store.blobs.device_preparation import DeviceOwner, DevicePaths, prepare_devices
 from rucket.store.blobs.file_blobs import FileBlobs
-from rucket.store.blobs.late_sync import LateSync, sync_in_time
+from rucket.store.blobs.late_sync import DeferredSync, sync_in_time
 from rucket.store.blobs.node_blobs import BlobDevice, NodeBlobs
 from rucket.store.blobs.packed.compactor import Compactor
 from rucket.store.blobs.packed.packed_blobs import PackedBlobs
 from rucket.store.blobs.packed.segment_writer import WriterPorts
-from rucket.store.index.caching_reader import RememberingReader
-from rucket.store.index.stamping_index import StampingIndex
-from rucket.store.lease_files import LeaseFile, LeaseFiles
-from rucket.store.log_cursors import LogCursors, LogNeededByCursors, LogNeededByStreams
+from rucket.store.index.caching_reader import CachingIndexReader
+from rucket.store.index.stamping_index import ChangeTrackingIndex
+from rucket.store.lease_files import WatermarkFile, WatermarkFiles
+from rucket.store.log_cursors import CursorLogRetention, LogCursors, StreamLogRetention
 from rucket.store.reserve import Reserve, watch_reserve
 from rucket.store.store import Store
 from rucket.store.sync_strategy import ALWAYS
@@ -65,11 +65,11 @@ from tests.simulator.transport import SimulatedNetwork
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.jobs.runner import Job, Turn
+    from rucket.jobs.runner import Job, StepResult
     from rucket.ports.blobs import Blobs
-    from rucket.ports.log import LogOfNode
+    from rucket.ports.log import LogReader
     from rucket.ports.random import Random
-    from rucket.store.store import NeedsLog
+    from rucket.store.store import LogRetention
     from rucket.store.sync_strategy import SyncStrategy
     from rucket.wire.s3.protocol.request_observer import RequestReport
     from tests.simulation.world_settings import WorldSettings
@@ -79,7 +79,7 @@ CREDENTIALS = SigningCredentials("root", "root-secret-of-the-simulation")
 
 LOG_DIRECTORY = "/data/log"
 DEVICES = {0: "/data/blobs", 1: "/disk1"}
-_PLACES = DevicePlaces("/data", "/data/devices.json", "/data/run/devices")
+_PLACES = DevicePaths("/data", "/data/devices.json", "/data/run/devices")
 _LEASES = "/data/run/leases"
 _CURSORS = "/data/cursors"
 _NODE_ID = "simulated"
@@ -196,7 +196,7 @@ class World:
     def _prepare_devices(self, process: Process) -> None:
         random = SimulatedRandom(self.scheduler, process.name)
         blobs = self._devices(process)
-        node = NodeOfDevices(_NODE_ID, lambda known: blobs[known.number].prepare())
+        node = DeviceOwner(_NODE_ID, lambda known: blobs[known.number].prepare())
         prepare_devices(self._disk(process), _PLACES, node, list(DEVICES.values()), random)
 
     def _cursors(self, process: Process) -> LogCursors:
@@ -259,7 +259,7 @@ class World:
         store = Store(
             self.settings.wrap_log(WitnessedLog(wal, self.witness)),
             self.settings.wrap_index(
-                StampingIndex(self.machine.index_file.open(process), self._row_stamps)
+                ChangeTrackingIndex(self.machine.index_file.open(process), self._row_stamps)
             ),
             tasks,
             self.machine.clock,
@@ -278,12 +278,12 @@ class World:
         await CommitServer(store, self.network.attach(process)).listen(NODE_ENDPOINT)
         self._node_is_ready()
 
-    def _log_users(self, process: Process, wal: Wal) -> list[NeedsLog]:
+    def _log_users(self, process: Process, wal: Wal) -> list[LogRetention]:
         if not self.settings.keeps_log_for_consumers:
             return []
         return [
-            LogNeededByCursors(self._cursors(process), wal, _BACKLOG_BYTES_MAX),
-            LogNeededByStreams(
+            CursorLogRetention(self._cursors(process), wal, _BACKLOG_BYTES_MAX),
+            StreamLogRetention(
                 partial(self.machine.index_file.open, process),
                 wal,
                 self.stream_backlog_bytes_max,
@@ -304,9 +304,9 @@ class World:
                 syncing = sync_in_time(gateway.tasks, number, blobs.late)
                 gateway.tasks.spawn_essential(syncing, "late-sync")
         name = f"{process.name}-{gateway.random.token_bytes(8).hex()}"
-        lease = LeaseFile(self._disk(process), _LEASES, name)
-        await publish_floor(gateway, lease)
-        gateway.tasks.spawn_essential(publish_floor_often(gateway, lease), "read-floor")
+        lease = WatermarkFile(self._disk(process), _LEASES, name)
+        await publish_watermark(gateway, lease)
+        gateway.tasks.spawn_essential(publish_watermark_periodically(gateway, lease), "read-floor")
         running = RunningGateway(process, self.settings.make_app(gateway, self._observer))
         self._running_gateways[process.name] = running
 
@@ -318,10 +318,10 @@ class World:
     async def _run_maintenance(self, process: Process) -> None:
         self._maintain(self._make_gateway(process), process)
 
-    def _maintain(self, gateway: Gateway, process: Process) -> None:
+    def _maintain(self, gateway: ServiceContext, process: Process) -> None:
         run_jobs(gateway, self._jobs(gateway, process))
 
-    def _jobs(self, gateway: Gateway, process: Process) -> list[Job]:
+    def _jobs(self, gateway: ServiceContext, process: Process) -> list[Job]:
         return [
             self._unfailing(self._garbage(gateway, process)),
             self._unfailing(self._compaction(gateway, process)),
@@ -331,7 +331,7 @@ class World:
     def _unfailing(self, job: Job) -> Job:
         """Has the run fail when a job does for no good reason."""
 
-        async def step() -> Turn:
+        async def step() -> StepResult:
             try:
                 return await job.step()
             except (CorruptionError, DeviceError) as error:
@@ -340,10 +340,10 @@ class World:
 
         return replace(job, step=step)
 
-    def _log_of_events(self, process: Process) -> LogOfNode:
+    def _log_of_events(self, process: Process) -> LogReader:
         return LogTail(self._disk(process), LOG_DIRECTORY)
 
-    def _events(self, gateway: Gateway, process: Process) -> Job:
+    def _events(self, gateway: ServiceContext, process: Process) -> Job:
         random = self.scheduler.random_stream(f"sink/{process.name}")
         ports = FollowerPorts(
             index=self.machine.index_file.open(process),
@@ -372,7 +372,7 @@ class World:
         )
         return delivery.job(_EVENT_POLL_INTERVAL_S, take_position_along)
 
-    def _compaction(self, gateway: Gateway, process: Process) -> Job:
+    def _compaction(self, gateway: ServiceContext, process: Process) -> Job:
         compactors = [
             self._compactor(gateway, number, blobs.packed)
             for number, blobs in self._devices(process).items()
@@ -381,7 +381,7 @@ class World:
         compaction = PacedCompaction(gateway.tasks, compactors, _COMPACTION_BYTES_PER_S, rest_s)
         return compaction.job(JobName.COMPACTION, retry_s=rest_s)
 
-    def _compactor(self, gateway: Gateway, number: int, packed: PackedBlobs) -> Compactor:
+    def _compactor(self, gateway: ServiceContext, number: int, packed: PackedBlobs) -> Compactor:
         return Compactor(
             packed,
             self.machine.clock,
@@ -390,25 +390,25 @@ class World:
             _Unobserved(),
         )
 
-    def _garbage(self, gateway: Gateway, process: Process) -> Job:
+    def _garbage(self, gateway: ServiceContext, process: Process) -> Job:
         collector = GarbageCollector(gateway, self.settings.wrap_floors(self._floors(process)))
         return garbage_job(collector.step, self.settings.garbage_interval_s)
 
     def _floors(self, process: Process) -> Callable[[], int | None]:
-        leases = LeaseFiles(self._disk(process), _LEASES, self.machine.clock, _LEASE_S_MAX)
+        leases = WatermarkFiles(self._disk(process), _LEASES, self.machine.clock, _LEASE_S_MAX)
         return leases.lowest_floor_hlc
 
     def _make_gateway(
         self, process: Process, devices: dict[int, DeviceBlobs] | None = None
-    ) -> Gateway:
+    ) -> ServiceContext:
         tasks = SimulatedTasks(process, hanging_devices=self.hanging_devices)
         random = SimulatedRandom(self.scheduler, process.name)
         commits = RemoteCommits(
             self.network.attach(process), NODE_ENDPOINT, tasks, self.settings.commit_timeout_s
         )
         commits.start()
-        return Gateway(
-            index=RememberingReader(self.machine.index_file.open(process), self._row_stamps),
+        return ServiceContext(
+            index=CachingIndexReader(self.machine.index_file.open(process), self._row_stamps),
             commits=commits,
             blobs=self._blobs(process, random, devices or self._devices(process)),
             tasks=tasks,
@@ -430,19 +430,19 @@ class World:
         """See `draw_token`."""
         del process
 
-    def _late_sync(self, process: Process, number: int, sync: SyncStrategy) -> LateSync | None:
+    def _late_sync(self, process: Process, number: int, sync: SyncStrategy) -> DeferredSync | None:
         if sync.is_always:
             return None
         disk = self._disk(process)
 
         def failed(error: OperatingError) -> None:
-            marks = DeviceMarks(disk, _PLACES.marks)
-            marks.put_up(number, Mark.FAILED, DEVICES[number], str(error))
+            marks = DeviceFlags(disk, _PLACES.marks)
+            marks.put_up(number, DeviceFlag.FAILED, DEVICES[number], str(error))
 
-        return LateSync(disk, sync, self.machine.clock, SimulatedThreads(process), failed)
+        return DeferredSync(disk, sync, self.machine.clock, SimulatedThreads(process), failed)
 
     def _device(
-        self, process: Process, number: int, random: Random, late: LateSync | None
+        self, process: Process, number: int, random: Random, late: DeferredSync | None
     ) -> DeviceBlobs:
         disk, is_kept_here = self._disk(process), self._keeps_token(process)
         packed = PackedBlobs(
@@ -468,10 +468,10 @@ class World:
         devices = [
             BlobDevice(number, DEVICES[number], blobs) for number, blobs in by_number.items()
         ]
-        marks = DeviceMarks(disk, _PLACES.marks)
+        marks = DeviceFlags(disk, _PLACES.marks)
         return NodeBlobs(devices, disk, marks, random, self.machine.clock)
 
-    def gateway_of_clients(self) -> Gateway:
+    def gateway_of_clients(self) -> ServiceContext:
         """A gateway in the clients' process: looks at the machine from outside, for checks."""
         return self._make_gateway(self.clients)
 

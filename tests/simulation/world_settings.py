@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption
 from rucket.service.open_readers import OpenReaders
-from rucket.store.index.row_stamps import SIZE_BYTES, RowStamps
+from rucket.store.index.row_stamps import SIZE_BYTES, RowVersions
 from rucket.store.sync_strategy import ALWAYS, SyncStrategy
 
 if TYPE_CHECKING:
@@ -18,10 +18,10 @@ if TYPE_CHECKING:
     from rucket.ports.asgi import Application
     from rucket.ports.index import Index
     from rucket.ports.log import Log
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.wire.s3.protocol.request_observer import RequestObserver
 
-    AppMaker = Callable[[Gateway, RequestObserver], Application]
+    AppMaker = Callable[[ServiceContext, RequestObserver], Application]
     LogWrapper = Callable[[Log], Log]
     IndexWrapper = Callable[[Index], Index]
     LowestFloor = Callable[[], int | None]
@@ -30,9 +30,9 @@ if TYPE_CHECKING:
     SinkWrapper = Callable[[EventSink], EventSink]
 
 
-def new_row_stamps() -> RowStamps:
+def new_row_stamps() -> RowVersions:
     """Those of a server that starts."""
-    return RowStamps(bytearray(SIZE_BYTES))
+    return RowVersions(bytearray(SIZE_BYTES))
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +68,7 @@ class WorldSettings:
     wrap_sink: SinkWrapper = lambda sink: sink
     wrap_floors: FloorsWrapper = lambda floors: floors
     make_readers: Callable[[], OpenReaders] = OpenReaders
-    make_row_stamps: Callable[[], RowStamps] = new_row_stamps
+    make_row_stamps: Callable[[], RowVersions] = new_row_stamps
     keeps_log_for_consumers: bool = True
     gateways_wait_for_node: bool = True
     processes_may_fail: bool = False

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from rucket.ports.index import Table
 from rucket.store.checkpoints.files import list_checkpoints, verify_checkpoint
-from rucket.store.checkpoints.keeping import LogNeededByCheckpoints
+from rucket.store.checkpoints.keeping import CheckpointLogRetention
 from rucket.store.rebuilding import is_reached, load_checkpoint, replay_entries
 from rucket.store.wal.reader import log_extent, read_entries
 from tests.unit.fakes import FakeIndex
@@ -45,7 +45,7 @@ def check_rebuilding(disk: Disk, log: str, checkpoints: str, index: Index) -> No
         verify_checkpoint(disk, checkpoint.path)
     extent = log_extent(disk, log)
     assert extent is not None
-    needed = LogNeededByCheckpoints(disk, checkpoints).first_needed()
+    needed = CheckpointLogRetention(disk, checkpoints).first_needed()
     assert extent.first_sequence_number <= needed, "the log was let go of too early"
     wanted = all_rows_of(index)
     for checkpoint in found[-2:]:

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rucket.model.records import BucketInfo
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from tests.storage.claims import Body, Effect, History
     from tests.storage.node import Node
 
@@ -57,7 +57,7 @@ class Client:
         self, node: Node, history: History, now: Callable[[], int], gateway: int = 0
     ) -> None:
         self._node = node
-        self._gateway: Gateway = node.gateways[gateway]
+        self._gateway: ServiceContext = node.gateways[gateway]
         self._history = history
         self._now = now
 

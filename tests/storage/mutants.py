@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from rucket.ports.commits import Commits
     from rucket.ports.disk import Buffer
     from rucket.ports.index import Index
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.state.outcomes import Outcome
     from rucket.store.blobs.packed.compactor import _Copies
     from rucket.store.blobs.packed.segment_contents import SegmentContents
@@ -252,7 +252,7 @@ class _LateWriter:
 class _BlobsLast:
     """Commits that have the blobs of a command made durable only after it."""
 
-    def __init__(self, gateway: Gateway, blobs: _LateBlobs) -> None:
+    def __init__(self, gateway: ServiceContext, blobs: _LateBlobs) -> None:
         self._commits: Commits = gateway.commits
         self._tasks = gateway.tasks
         self._blobs = blobs
@@ -266,7 +266,7 @@ class _BlobsLast:
         return outcome
 
 
-def _blobs_after_commands(gateway: Gateway) -> Gateway:
+def _blobs_after_commands(gateway: ServiceContext) -> ServiceContext:
     blobs = _LateBlobs(gateway.blobs)
     return replace(gateway, blobs=blobs, commits=_BlobsLast(gateway, blobs))
 
@@ -274,7 +274,7 @@ def _blobs_after_commands(gateway: Gateway) -> Gateway:
 class _BlobsRemovedFirst:
     """Commits that remove the blobs of what a command replaces before they send it."""
 
-    def __init__(self, gateway: Gateway) -> None:
+    def __init__(self, gateway: ServiceContext) -> None:
         self._gateway = gateway
         self.ready = gateway.commits.ready
         self.sync = gateway.commits.sync
@@ -290,14 +290,14 @@ class _BlobsRemovedFirst:
         return await gateway.commits.commit(command)
 
 
-def _garbage_removed_first(gateway: Gateway) -> Gateway:
+def _garbage_removed_first(gateway: ServiceContext) -> ServiceContext:
     return replace(gateway, commits=_BlobsRemovedFirst(gateway))
 
 
 class _Unsynced:
     """Commits that never make anything durable before they say so."""
 
-    def __init__(self, gateway: Gateway) -> None:
+    def __init__(self, gateway: ServiceContext) -> None:
         self.commit = gateway.commits.commit
         self.ready = gateway.commits.ready
 
@@ -305,7 +305,7 @@ class _Unsynced:
         """See `Commits.sync`."""
 
 
-def _garbage_unsynced(gateway: Gateway) -> Gateway:
+def _garbage_unsynced(gateway: ServiceContext) -> ServiceContext:
     return replace(gateway, commits=_Unsynced(gateway))
 
 

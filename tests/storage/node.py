@@ -12,16 +12,16 @@ from typing import TYPE_CHECKING
 from rucket.jobs.compaction import named_blobs
 from rucket.model.names import BlobId
 from rucket.ports.index import Table
-from rucket.service.gateway import Gateway, ServiceSettings
+from rucket.service.gateway import ServiceContext, ServiceSettings
 from rucket.state.rows import CONTENT, find_bucket, find_object_with_content, part_row_key
 from rucket.store.blobs.blob_ids import packed_id_prefix
 from rucket.store.blobs.device_blobs import DeviceBlobs
 from rucket.store.blobs.file_blobs import FileBlobs
-from rucket.store.blobs.late_sync import LateSync
+from rucket.store.blobs.late_sync import DeferredSync
 from rucket.store.blobs.packed.compactor import Compactor
 from rucket.store.blobs.packed.packed_blobs import PackedBlobs
 from rucket.store.blobs.packed.segment_writer import WriterPorts
-from rucket.store.checkpoints.keeping import CheckpointKeeper, LogNeededByCheckpoints
+from rucket.store.checkpoints.keeping import CheckpointKeeper, CheckpointLogRetention
 from rucket.store.rebuilding import CheckpointSource
 from rucket.store.store import Store
 from rucket.store.sync_strategy import ALWAYS, SyncStrategy
@@ -81,7 +81,7 @@ def _same_log(log: Log) -> Log:
     return log
 
 
-def _same_gateway(gateway: Gateway) -> Gateway:
+def _same_gateway(gateway: ServiceContext) -> ServiceContext:
     return gateway
 
 
@@ -96,7 +96,7 @@ class Wiring:
 
     disk: Callable[[Disk], Disk] = _same_disk
     log: Callable[[Log], Log] = _same_log
-    gateway: Callable[[Gateway], Gateway] = _same_gateway
+    gateway: Callable[[ServiceContext], ServiceContext] = _same_gateway
     wal: type[Wal] = Wal
     store: type[Store] = Store
     compactor: type[Compactor] = Compactor
@@ -186,7 +186,7 @@ class Node:
             segment_size_bytes=layout.segment_size_bytes,
             sync=layout.sync,
         )
-        self.late_syncs: list[LateSync] = []
+        self.late_syncs: list[DeferredSync] = []
         self.failures: list[OperatingError] = []
         self.index: Index = machine.index_file.open(self.process)
         self.disk = disk
@@ -197,12 +197,12 @@ class Node:
             self.index,
             self.tasks,
             clock,
-            [LogNeededByCheckpoints(disk, CHECKPOINT_DIRECTORY)] if layout.has_checkpoints else [],
+            [CheckpointLogRetention(disk, CHECKPOINT_DIRECTORY)] if layout.has_checkpoints else [],
             None if layout.sync == ALWAYS else CheckpointSource(disk, CHECKPOINT_DIRECTORY),
         )
         self.gateways = [
             wiring.gateway(
-                Gateway(
+                ServiceContext(
                     index=self.index,
                     commits=_Commits(self.store),
                     blobs=OnlyDevice(self._blobs(disk, clock, layout, f"blobs-{number}")),
@@ -231,9 +231,9 @@ class Node:
             if layout.is_interleaved
             else SimulatedThreads(self.process)
         )
-        late: LateSync | None = None
+        late: DeferredSync | None = None
         if not layout.data_sync.is_always:
-            late = LateSync(disk, layout.data_sync, clock, threads, self.failures.append)
+            late = DeferredSync(disk, layout.data_sync, clock, threads, self.failures.append)
             self.late_syncs.append(late)
         packed = PackedBlobs(
             WriterPorts(disk, random, threads),

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.model.errors import CorruptionError, DeviceError, OperatingError
-from rucket.store.blobs.blob_ids import PackedBirth, new_file_blob_id, packed_blob_id
+from rucket.store.blobs.blob_ids import PackedOrigin, new_file_blob_id, packed_blob_id
 from rucket.store.blobs.copy_batch import write_copies
 from rucket.store.blobs.file_blobs import FileBlobs
 from tests.simulator.process import SimulatedRandom
@@ -52,7 +52,7 @@ def _take_and_cut(wrap: Wrap) -> None:
     disk, files = _files(machine, wrap)
     FileBlobs(machine.device.attach(machine.start("prepare")), _DEVICE, 1, files._random).prepare()
     bodies = {
-        packed_blob_id(PackedBirth(number, b"abcdef", at * 4096)): bytes([at]) * 700
+        packed_blob_id(PackedOrigin(number, b"abcdef", at * 4096)): bytes([at]) * 700
         for number in (1, 7)
         for at in range(1, 4)
     }

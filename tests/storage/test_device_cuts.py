@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.store.blobs.device_preparation import DevicePlaces, NodeOfDevices, prepare_devices
+from rucket.store.blobs.device_preparation import DeviceOwner, DevicePaths, prepare_devices
 from tests.simulator.process import SimulatedRandom
 from tests.storage.images import Camera, Image, blank_image, restore
 from tests.storage.survivors import Thoroughness, after_power_cut
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from rucket.store.blobs.device_records import KnownDevice
 
 _DEVICES = ["/one", "/two"]
-_PLACES = DevicePlaces("/data", "/data/devices.json", "/data/run/devices")
+_PLACES = DevicePaths("/data", "/data/devices.json", "/data/run/devices")
 
 
 def _start(
@@ -33,7 +33,7 @@ def _start(
     devices = prepare_devices(
         disk,
         _PLACES,
-        NodeOfDevices("node", make_directories),
+        DeviceOwner("node", make_directories),
         configured,
         SimulatedRandom(machine.scheduler, seed),
     )

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.datadir.key_registry import KeyRegister
+from rucket.datadir.key_registry import KeyRegistry
 from rucket.model.errors import CorruptionError
 from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.store.log_cursors import LogCursors
@@ -38,7 +38,7 @@ def _scrub_cursor(error_count: int) -> ScrubCursor:
 
 
 def _listed(disk: Disk) -> object:
-    return [key.id for key in KeyRegister(disk, "/data/keys/encryption.json").read()]
+    return [key.id for key in KeyRegistry(disk, "/data/keys/encryption.json").read()]
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,13 +72,13 @@ SUBJECTS = {
         lambda disk: ScrubCursorFile(disk, "/data/state/scrub.json").load(),
     ),
     "listed key": Subject(
-        lambda disk: KeyRegister(disk, "/data/keys/encryption.json").add(_OLD_KEY, 1),
-        lambda disk: KeyRegister(disk, "/data/keys/encryption.json").add(_NEW_KEY, 2),
+        lambda disk: KeyRegistry(disk, "/data/keys/encryption.json").add(_OLD_KEY, 1),
+        lambda disk: KeyRegistry(disk, "/data/keys/encryption.json").add(_NEW_KEY, 2),
         _listed,
     ),
     "removed key": Subject(
-        lambda disk: KeyRegister(disk, "/data/keys/encryption.json").add(_OLD_KEY, 1),
-        lambda disk: KeyRegister(disk, "/data/keys/encryption.json").remove([_OLD_KEY]),
+        lambda disk: KeyRegistry(disk, "/data/keys/encryption.json").add(_OLD_KEY, 1),
+        lambda disk: KeyRegistry(disk, "/data/keys/encryption.json").remove([_OLD_KEY]),
         _listed,
     ),
 }

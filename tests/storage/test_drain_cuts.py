@@ -11,7 +11,7 @@ import pytest
 
 from rucket.model.errors import CorruptionError, OperatingError
 from rucket.store.blobs.device_blobs import DeviceBlobs
-from rucket.store.blobs.device_marks import DeviceMarks
+from rucket.store.blobs.device_marks import DeviceFlags
 from rucket.store.blobs.device_records import IDENTITY_NAME
 from rucket.store.blobs.draining import DeviceDrain
 from rucket.store.blobs.file_blobs import FileBlobs
@@ -91,7 +91,7 @@ class _Process:
             )
             for number, blobs in self.by_number.items()
         ]
-        marks = DeviceMarks(disk, "/data/marks")
+        marks = DeviceFlags(disk, "/data/marks")
         self.blobs = NodeBlobs(devices, disk, marks, random, machine.clock, are_moved=True)
 
 

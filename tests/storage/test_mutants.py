@@ -39,7 +39,7 @@ SITES = [
     )
     # Of small files, maps of moved blobs alone are written here: `test_document_cuts` has the rest.
     if not site.function.startswith("rucket.store.small_documents.")
-    or site.function.endswith(".write_anew")
+    or site.function.endswith(".rewrite_file")
 ]
 EQUIVALENT = frozenset({"rucket.store.wal.segment_files.SegmentFiles._make_spare:sync_data"})
 SHOWS_IN = {

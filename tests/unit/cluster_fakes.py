@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from rucket.model.names import BlobId
     from rucket.model.records import ClusterNode
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 MEMBERS = ("one", "two", "three")
 
@@ -82,6 +82,6 @@ class FakeRepairBacklog(RepairBacklog):
         return 0.0
 
 
-def gateway_of(cluster: FakeCluster) -> Gateway:
+def gateway_of(cluster: FakeCluster) -> ServiceContext:
     """A gateway of its first node; make it where a loop is running."""
     return replace(Node().gateway, cluster=cluster, repair_backlog=FakeRepairBacklog())

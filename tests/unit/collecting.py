@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 from rucket.jobs.garbage import GarbageCollector
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 
-async def collect_garbage(gateway: Gateway) -> int:
+async def collect_garbage(gateway: ServiceContext) -> int:
     """Removes all garbage of a store without readers; returns how many blobs that were."""
     collector = GarbageCollector(gateway, lambda: None)
     removed = 0

@@ -16,7 +16,7 @@ from rucket.model.names import ID_SIZE_BYTES, BlobId
 from rucket.ports.index import GroupEnd, Index, Row, Table, Transaction, WholeRow
 from rucket.ports.log import LogEntry
 from rucket.runtime.asyncio_tasks import AsyncioTasks
-from rucket.service.gateway import ConfiguredUser, Gateway, HostNames, ServiceSettings
+from rucket.service.gateway import ConfiguredUser, HostNames, ServiceContext, ServiceSettings
 from rucket.state.apply import apply_entries
 from rucket.state.cluster_version import NEWEST, raise_cluster_version
 from rucket.state.commands import RaiseClusterVersion, encode_command
@@ -346,7 +346,7 @@ class Node:
         self.commits = FakeCommits(self.index, self.clock)
         self.blobs = FakeBlobs()
         self.tasks = AsyncioTasks(thread_count=2)
-        self.gateway = Gateway(
+        self.gateway = ServiceContext(
             index=self.index,
             commits=self.commits,
             blobs=self.blobs,
@@ -356,6 +356,6 @@ class Node:
             settings=settings,
         )
 
-    def with_settings(self, settings: ServiceSettings) -> Gateway:
+    def with_settings(self, settings: ServiceSettings) -> ServiceContext:
         """The same node under other settings."""
         return replace(self.gateway, settings=settings)

@@ -8,14 +8,14 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
     from rucket.model.names import BlobId
-    from rucket.ports.blobs import BlobsOfDevice, BlobWriter
+    from rucket.ports.blobs import BlobWriter, DeviceBlobStore
     from rucket.ports.disk import Buffer
 
 
 class OnlyDevice:
     """See the module."""
 
-    def __init__(self, blobs: BlobsOfDevice) -> None:
+    def __init__(self, blobs: DeviceBlobStore) -> None:
         self._blobs = blobs
         self.open = blobs.open
         self.open_cached = blobs.open_cached

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from rucket.cluster.blobs.census import Census
     from rucket.cluster.members import Members
     from rucket.model.names import BlobId
-    from rucket.ports.copies import CopyStore, Member
+    from rucket.ports.copies import BlobPeer, ReplicaStore
 
 PIECE_SIZE_BYTES: Final = 1024 * 1024
 REQUEST_COST_BYTES: Final = 4096
@@ -44,7 +44,7 @@ class BlobFetcher:
     """
 
     def __init__(
-        self, own: CopyStore, members: Members, is_named: Callable[[BlobId], bool]
+        self, own: ReplicaStore, members: Members, is_named: Callable[[BlobId], bool]
     ) -> None:
         self._own = own
         self._members = members
@@ -106,7 +106,7 @@ class BlobFetcher:
 
         return (yield from self._store(census, rebuild(), may_store))
 
-    def _sources(self, census: Census) -> list[Member]:
+    def _sources(self, census: Census) -> list[BlobPeer]:
         return self._members.of(census.numbers)
 
     def _store(
@@ -134,7 +134,7 @@ class BlobFetcher:
         return True
 
 
-def _read_replica(source: Member, census: Census) -> Iterator[tuple[bytes, int]]:
+def _read_replica(source: BlobPeer, census: Census) -> Iterator[tuple[bytes, int]]:
     for offset in range(0, census.size_bytes, PIECE_SIZE_BYTES):
         size_bytes = min(PIECE_SIZE_BYTES, census.size_bytes - offset)
         yield source.read(census.blob_id, offset, size_bytes), size_bytes

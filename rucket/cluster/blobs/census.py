@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from rucket.cluster.members import Members
     from rucket.model.names import BlobId
-    from rucket.ports.copies import CopyStore, Member
+    from rucket.ports.copies import BlobPeer, ReplicaStore
 
 BLOBS_PER_CENSUS: Final = 200
 """A batch of this size takes about two seconds on a hard disk with a cold cache."""
@@ -77,7 +77,7 @@ def full_spare(blob_id: BlobId, copy_count: int) -> int:
 
 
 def take_census(
-    own: CopyStore,
+    own: ReplicaStore,
     members: Members,
     blob_ids: Sequence[BlobId],
     is_asked: Callable[[str, BlobId], bool] = lambda _name, _blob_id: True,
@@ -102,7 +102,7 @@ def take_census(
     return found
 
 
-def stored_number(own: CopyStore, blob_id: BlobId) -> int | None:
+def stored_number(own: ReplicaStore, blob_id: BlobId) -> int | None:
     """The fragment number, or `REPLICA`, that this node holds. None if it has no readable file.
 
     Raises:
@@ -111,11 +111,11 @@ def stored_number(own: CopyStore, blob_id: BlobId) -> int | None:
     return _number_of(blob_id, _own_head(own, blob_id))
 
 
-def _own_head(own: CopyStore, blob_id: BlobId) -> BlobHead | None:
+def _own_head(own: ReplicaStore, blob_id: BlobId) -> BlobHead | None:
     return own.head_of(blob_id, 0 if coding_of(blob_id) is None else HEADER_SIZE_BYTES)
 
 
-def _ask(member: Member, asked: Sequence[Census]) -> None:
+def _ask(member: BlobPeer, asked: Sequence[Census]) -> None:
     coded = [each for each in asked if coding_of(each.blob_id) is not None]
     replicated = [each for each in asked if coding_of(each.blob_id) is None]
     try:

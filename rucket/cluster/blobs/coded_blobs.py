@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from rucket.cluster.members import Members
     from rucket.model.names import BlobId
     from rucket.ports.blobs import BlobReader, Blobs
-    from rucket.ports.copies import CopyStore, CopyUpload, Member, PendingRead
+    from rucket.ports.copies import BlobPeer, PendingRead, ReplicaStore, ReplicaUpload
     from rucket.ports.disk import Buffer
     from rucket.ports.threads import Threads
 
@@ -50,7 +50,7 @@ class FragmentWriters(BlobWriter):
     """
 
     def __init__(
-        self, blob_id: BlobId, size_bytes: int, coder: Coder, own: CopyStore, threads: Threads
+        self, blob_id: BlobId, size_bytes: int, coder: Coder, own: ReplicaStore, threads: Threads
     ) -> None:
         self._id = blob_id
         self._size_bytes = size_bytes
@@ -60,7 +60,7 @@ class FragmentWriters(BlobWriter):
         self._buffer = bytearray()
         self._own_number = -1
         self._own_writer: BlobWriter | None = None
-        self._uploads: dict[int, CopyUpload] = {}
+        self._uploads: dict[int, ReplicaUpload] = {}
         self._needed_count = 0
         self._quorum: WriteQuorum
         self._is_finished = False
@@ -141,10 +141,10 @@ class FragmentWriters(BlobWriter):
             self._own_writer.abort()
 
 
-class _Asked(NamedTuple):
+class _PieceRequest(NamedTuple):
     """A pending request to a node for a piece."""
 
-    member: Member
+    member: BlobPeer
     reading: PendingRead
 
 
@@ -162,7 +162,7 @@ class Fragments:
         coder: Coder,
         own: BlobReader | None,
         fragment_size_bytes: int,
-        others: Iterable[Member],
+        others: Iterable[BlobPeer],
     ) -> None:
         self._blob_id = blob_id
         self._coder = coder
@@ -189,12 +189,14 @@ class Fragments:
             except UNREADABLE:
                 self._own = None
         needed_count = self._coder.profile.data_count
-        left, asked, slow_count = list(self._others), list[_Asked](), 0
+        left, asked, slow_count = list(self._others), list[_PieceRequest](), 0
         silent: list[str] = []
         while len(found) < needed_count:
             while left and len(asked) < needed_count - len(found) + slow_count:
                 member = left.pop(0)
-                asked.append(_Asked(member, member.read_soon(self._blob_id, offset, size_bytes)))
+                asked.append(
+                    _PieceRequest(member, member.read_soon(self._blob_id, offset, size_bytes))
+                )
             if not asked:
                 raise self._too_few(len(found), silent)
             one = asked.pop(0)
@@ -215,7 +217,7 @@ class Fragments:
     def _take(self, piece: bytes, found: dict[int, bytes]) -> None:
         found[self._coder.look_at(piece).number] = piece
 
-    def _ask_last(self, member: Member) -> None:
+    def _ask_last(self, member: BlobPeer) -> None:
         self._others.remove(member)
         self._others.append(member)
 
@@ -235,7 +237,7 @@ class Fragments:
 
 
 def find_fragments(
-    blob_id: BlobId, coder: Coder, own: Blobs, others: Sequence[Member]
+    blob_id: BlobId, coder: Coder, own: Blobs, others: Sequence[BlobPeer]
 ) -> tuple[Fragments, int]:
     """Returns the fragments and the size of a blob. Blocks.
 
@@ -258,7 +260,7 @@ def find_fragments(
 
 
 def _find_elsewhere(
-    blob_id: BlobId, coder: Coder, others: Sequence[Member], trouble: Exception
+    blob_id: BlobId, coder: Coder, others: Sequence[BlobPeer], trouble: Exception
 ) -> tuple[Fragments, int]:
     silent: list[str] = []
     for member in others:
@@ -283,7 +285,7 @@ def _find_elsewhere(
     raise trouble
 
 
-def open_coded(blob_id: BlobId, coder: Coder, own: Blobs, others: Sequence[Member]) -> BlobReader:
+def open_coded(blob_id: BlobId, coder: Coder, own: Blobs, others: Sequence[BlobPeer]) -> BlobReader:
     """Opens an erasure-coded blob. Blocks, and raises the same errors as `find_fragments`."""
     return _CodedReader(coder, *find_fragments(blob_id, coder, own, others))
 

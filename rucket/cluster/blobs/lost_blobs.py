@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from rucket.model.names import BlobId
     from rucket.observe.repair_metrics import RepairMetrics
     from rucket.ports.clock import Clock
-    from rucket.ports.copies import CopyStore
+    from rucket.ports.copies import ReplicaStore
     from rucket.ports.index import IndexReader
 
 REVIEW_INTERVAL_S: Final = 30.0
@@ -42,7 +42,7 @@ class LostBlobs:
 
     def __init__(
         self,
-        own: CopyStore,
+        own: ReplicaStore,
         members: Members,
         is_named: Callable[[BlobId], bool],
         observer: RepairMetrics,

@@ -27,7 +27,7 @@ _BLOBS_PER_STEP: Final = 1000
 _BLOB_COST_BYTES: Final = 256
 
 
-class AbsentCopies:
+class MissingReplicas:
     """Counts the missing replicas incrementally, as a `Compaction` of `rucket.jobs.compaction`.
 
     Blocks, and is not thread-safe.

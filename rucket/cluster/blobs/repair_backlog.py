@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from rucket.model.names import BlobId
     from rucket.model.records import ClusterNode
     from rucket.ports.cluster import NodeReport
-    from rucket.ports.copies import CopyStore, Member
+    from rucket.ports.copies import BlobPeer, ReplicaStore
 
 _SAMPLED_GROUPS = 512
 
@@ -53,7 +53,7 @@ class ClusterRepairBacklog(RepairBacklog):
         members: Members,
         own: Callable[[], NodeReport],
         absent: Callable[[], Mapping[str, int]],
-        store: CopyStore,
+        store: ReplicaStore,
     ) -> None:
         self._members = members
         self._own = own
@@ -80,7 +80,7 @@ class ClusterRepairBacklog(RepairBacklog):
     def _backlog(self, report: NodeReport) -> Backlog:
         return Backlog(report.work, report.counted_placement != self._members.map.fingerprint)
 
-    def _backlog_of(self, member: Member) -> Backlog:
+    def _backlog_of(self, member: BlobPeer) -> Backlog:
         report = member.report()
         if report is not None:
             return self._backlog(report)
@@ -145,7 +145,9 @@ class ClusterRepairBacklog(RepairBacklog):
         return moved / (len(groups) * before.policy.copy_count)
 
 
-def locate_blobs(members: Members, own: CopyStore, blob_ids: Sequence[BlobId]) -> list[LocatedBlob]:
+def locate_blobs(
+    members: Members, own: ReplicaStore, blob_ids: Sequence[BlobId]
+) -> list[LocatedBlob]:
     """Asks all nodes which of the blobs they hold. Blocks for a bounded time per node."""
     return [_locate(members, census) for census in take_census(own, members, blob_ids)]
 

@@ -11,14 +11,14 @@ from rucket.store.blobs.blob_ids import coding_of
 if TYPE_CHECKING:
     from rucket.model.names import BlobId
     from rucket.ports.blobs import BlobReader, BlobSource
-    from rucket.ports.copies import Member
+    from rucket.ports.copies import BlobPeer
     from rucket.ports.disk import Buffer
 
 UNREADABLE: Final = (CorruptionError, DeviceError, FileNotFoundError)
 """The errors after which a read fails over to another replica."""
 
 
-def open_copy(others: list[Member], blob_id: BlobId, trouble: Exception) -> BlobReader:
+def open_copy(others: list[BlobPeer], blob_id: BlobId, trouble: Exception) -> BlobReader:
     """Opens the first replica found on `others`, and removes the queried nodes from that list.
 
     Args:
@@ -53,7 +53,7 @@ class ReplicatedReader:
 
     __slots__ = ("_blob_id", "_others", "_reader", "size_bytes")
 
-    def __init__(self, blob_id: BlobId, reader: BlobReader, others: list[Member]) -> None:
+    def __init__(self, blob_id: BlobId, reader: BlobReader, others: list[BlobPeer]) -> None:
         self._blob_id = blob_id
         self._reader = reader
         self._others = others
@@ -86,7 +86,7 @@ class _RemoteReader:
 
     __slots__ = ("_ahead", "_ahead_offset", "_blob_id", "_member", "_next_offset", "size_bytes")
 
-    def __init__(self, member: Member, blob_id: BlobId, size_bytes: int) -> None:
+    def __init__(self, member: BlobPeer, blob_id: BlobId, size_bytes: int) -> None:
         self._member = member
         self._blob_id = blob_id
         self.size_bytes = size_bytes

@@ -55,7 +55,7 @@ from rucket.state.commands import (
 )
 from rucket.state.rows import applied_position
 from rucket.store.blobs.blob_ids import coding_of
-from rucket.store.blobs.passes import Passes
+from rucket.store.blobs.passes import PassRunner
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator, Sequence
@@ -65,7 +65,7 @@ if TYPE_CHECKING:
     from rucket.model.records import Extent
     from rucket.observe.repair_metrics import RepairMetrics
     from rucket.ports.clock import Clock
-    from rucket.ports.copies import CopyStore
+    from rucket.ports.copies import ReplicaStore
     from rucket.ports.index import IndexReader
     from rucket.ports.log import LogEntry
     from rucket.store.log_cursors import LogCursors
@@ -83,7 +83,7 @@ COMPARISON_INTERVAL_S: Final = 24 * 60 * 60.0
 RETRY_S: Final = 10 * 60.0
 """The shortest time between comparisons that repeat an inconclusive one."""
 
-ON_ITS_WAY_MS: Final = 10_000
+IN_FLIGHT_GRACE_MS: Final = 10_000
 """A blob may arrive this long after its command, so repair waits before fetching the blob."""
 
 LOST_AFTER_S: Final = 30.0
@@ -111,7 +111,7 @@ class RepairPorts:
         is_current: See `SurplusRemoval`.
     """
 
-    own: CopyStore
+    own: ReplicaStore
     members: Members
     index: IndexReader
     log: LogTail
@@ -123,7 +123,7 @@ class RepairPorts:
 
 
 @dataclass(slots=True)
-class _Wanted:
+class _WantedBlob:
     """A blob that this node should hold.
 
     Attributes:
@@ -149,8 +149,8 @@ class ReplicaRepairer:
     def __init__(self, ports: RepairPorts) -> None:
         self._ports = ports
         self._position: int | None = None
-        self._noted: deque[_Wanted] = deque()
-        self._missing: dict[BlobId, _Wanted] = {}
+        self._noted: deque[_WantedBlob] = deque()
+        self._missing: dict[BlobId, _WantedBlob] = {}
         self._taken_away: deque[BlobId] = deque()
         self._comparison: Iterator[BlobId | None] | None = None
         self._compared_s = float("-inf")
@@ -169,7 +169,7 @@ class ReplicaRepairer:
         self._lost = LostBlobs(
             ports.own, ports.members, self._is_named, ports.observer, ports.clock
         )
-        self._passes = Passes(self._pass)
+        self._passes = PassRunner(self._pass)
 
     def replace(self, blob_id: BlobId) -> None:
         """Queues the repair of a corrupt blob that was removed. Thread-safe and non-blocking."""
@@ -195,7 +195,7 @@ class ReplicaRepairer:
         is_at_end = self._read_log()
         while self._taken_away:
             blob_id = self._taken_away.popleft()
-            self._missing.setdefault(blob_id, _Wanted(blob_id))
+            self._missing.setdefault(blob_id, _WantedBlob(blob_id))
         yield from self._take_noted()
         self._has_read_log = is_current and is_at_end
         yield from self._compare()
@@ -243,7 +243,9 @@ class ReplicaRepairer:
             for entry in self._next_entries(self._position, applied):
                 # HLC timestamps stay ahead of a wall clock that was set back.
                 age_ms = self._ports.clock.wall_ms() - physical_ms_of(entry.hlc)
-                due_s = self._ports.clock.monotonic_s() + (ON_ITS_WAY_MS - max(0, age_ms)) / 1000
+                due_s = (
+                    self._ports.clock.monotonic_s() + (IN_FLIGHT_GRACE_MS - max(0, age_ms)) / 1000
+                )
                 self._noted.extend(_named_by(entry, due_s))
                 self._position = entry.sequence_number
         except LogPositionLostError as error:
@@ -297,7 +299,7 @@ class ReplicaRepairer:
             self._noted.popleft()
             yield _LOOK_COST_BYTES
 
-    def _inspect(self, wanted: _Wanted) -> None:
+    def _inspect(self, wanted: _WantedBlob) -> None:
         """Records a blob as missing, or queues its fragment for a census if that is necessary."""
         blob_id = wanted.blob_id
         number = stored_number(self._ports.own, blob_id)
@@ -325,7 +327,7 @@ class ReplicaRepairer:
             if census.unreachable - self._away:
                 self._is_inconclusive = True
             if self._number_to_build(census) is not None or census.is_lost:
-                self._missing.setdefault(census.blob_id, _Wanted(census.blob_id))
+                self._missing.setdefault(census.blob_id, _WantedBlob(census.blob_id))
 
     def _is_holder(self, name: str, blob_id: BlobId) -> bool:
         return name in holders_of(self._ports.members.map, blob_id)
@@ -363,7 +365,7 @@ class ReplicaRepairer:
                 self._comparison, self._compared_s = None, float("-inf")
                 raise
             if blob_id is not None and blob_id not in self._missing:
-                self._inspect(_Wanted(blob_id))
+                self._inspect(_WantedBlob(blob_id))
             yield _LOOK_COST_BYTES
 
     def _find_by_danger(self) -> Iterator[BlobId | None]:
@@ -509,7 +511,7 @@ class ReplicaRepairer:
         del self._missing[census.blob_id]
 
 
-def _named_by(entry: LogEntry, due_s: float) -> Iterator[_Wanted]:
+def _named_by(entry: LogEntry, due_s: float) -> Iterator[_WantedBlob]:
     """Yields the blobs that a command references for the first time."""
     command = decode_command(entry.payload)
     extents: Sequence[Extent] = ()
@@ -527,4 +529,4 @@ def _named_by(entry: LogEntry, due_s: float) -> Iterator[_Wanted]:
             pass
     for extent in extents:
         blob_id = BlobId(extent.blob_id)
-        yield _Wanted(blob_id, entry.sequence_number, due_s, extent.size_bytes)
+        yield _WantedBlob(blob_id, entry.sequence_number, due_s, extent.size_bytes)

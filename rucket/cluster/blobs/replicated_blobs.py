@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from rucket.cluster.members import Members
     from rucket.model.names import BlobId
     from rucket.ports.blobs import BlobReader
-    from rucket.ports.copies import CopyStore, CopyUpload, Member
+    from rucket.ports.copies import BlobPeer, ReplicaStore, ReplicaUpload
     from rucket.ports.disk import Buffer
     from rucket.ports.random import Random
     from rucket.ports.threads import Threads
@@ -96,7 +96,7 @@ class ReplicatedBlobs(Blobs):
 
     def __init__(
         self,
-        own: CopyStore,
+        own: ReplicaStore,
         members: Members,
         threads: Threads,
         random: Random,
@@ -195,7 +195,7 @@ class ReplicatedBlobs(Blobs):
 
         Blobs that are created together usually have the same holders.
         """
-        groups: dict[tuple[Member, ...], list[tuple[BlobId, Buffer]]] = {}
+        groups: dict[tuple[BlobPeer, ...], list[tuple[BlobId, Buffer]]] = {}
         for blob_id, body in zip(blob_ids, bodies, strict=True):
             groups.setdefault(tuple(self.keepers_of(blob_id)), []).append((blob_id, body))
         quorums = []
@@ -223,7 +223,7 @@ class ReplicatedBlobs(Blobs):
             writer.abort()
             raise
 
-    def keepers_of(self, blob_id: BlobId) -> list[Member]:
+    def keepers_of(self, blob_id: BlobId) -> list[BlobPeer]:
         """Returns the other nodes that receive a replica of a new blob.
 
         These are the holders according to the placement. While a holder is unhealthy, the next node
@@ -260,7 +260,7 @@ class ReplicatedBlobs(Blobs):
         return WriteQuorumError(self._needed_count(level) + 1, self._copy_count)
 
     def quorum_for(
-        self, blob_ids: Sequence[BlobId], keepers: Sequence[Member], level: Level
+        self, blob_ids: Sequence[BlobId], keepers: Sequence[BlobPeer], level: Level
     ) -> WriteQuorum:
         """Creates the write quorum for new blobs that are about to be sent to `keepers`."""
         members = self._members
@@ -327,7 +327,7 @@ class _ReplicatedWriter(BlobWriter):
         self._size_bytes = size_bytes
         self._level = level
         self._quorum: WriteQuorum | None = None
-        self._uploads: list[CopyUpload] = []
+        self._uploads: list[ReplicaUpload] = []
         self._is_finished = False
 
     @property

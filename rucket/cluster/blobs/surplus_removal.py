@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from rucket.cluster.placement import ClusterMap
     from rucket.model.names import BlobId
     from rucket.ports.clock import Clock
-    from rucket.ports.copies import CopyStore
+    from rucket.ports.copies import ReplicaStore
 
 SETTLED_S: Final = 30.0
 """Must exceed `rucket.daemon.membership.index_freshness.AGE_S_MAX`, the age of a view that counts
@@ -53,7 +53,7 @@ class SurplusRemoval:
     """
 
     def __init__(
-        self, own: CopyStore, members: Members, clock: Clock, is_current: Callable[[], bool]
+        self, own: ReplicaStore, members: Members, clock: Clock, is_current: Callable[[], bool]
     ) -> None:
         self._own = own
         self._members = members

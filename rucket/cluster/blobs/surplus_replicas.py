@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from rucket.model.names import BlobId
     from rucket.observe.repair_metrics import RepairMetrics
     from rucket.ports.clock import Clock
-    from rucket.ports.copies import CopyStore
+    from rucket.ports.copies import ReplicaStore
 
 INTERVAL_S: Final = 60 * 60.0
 """The time between scans if the last scan left no surplus."""
@@ -31,8 +31,8 @@ _LOOK_COST_BYTES: Final = 4096
 
 
 @dataclass(frozen=True, slots=True)
-class ExcessCopyPorts:
-    """The ports of `ExcessCopyRemover`.
+class SurplusReplicaPorts:
+    """The ports of `SurplusReplicaRemover`.
 
     Attributes:
         own: the blobs of this node alone.
@@ -40,7 +40,7 @@ class ExcessCopyPorts:
         is_current: see `SurplusRemoval`.
     """
 
-    own: CopyStore
+    own: ReplicaStore
     members: Members
     is_named: Callable[[BlobId], bool]
     observer: RepairMetrics
@@ -48,7 +48,7 @@ class ExcessCopyPorts:
     is_current: Callable[[], bool] = lambda: True
 
 
-class ExcessCopyRemover:
+class SurplusReplicaRemover:
     """A `Compaction` of `rucket.jobs.compaction`. Blocks, and is used by one thread at a time.
 
     Attributes:
@@ -56,7 +56,7 @@ class ExcessCopyRemover:
             referenced blob. A leaving node may then leave the cluster.
     """
 
-    def __init__(self, ports: ExcessCopyPorts) -> None:
+    def __init__(self, ports: SurplusReplicaPorts) -> None:
         self._ports = ports
         self._removal = SurplusRemoval(ports.own, ports.members, ports.clock, ports.is_current)
         self._next_s = float("-inf")

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from rucket.cluster.members import Members
     from rucket.model.records import Extent
     from rucket.ports.clock import Clock
-    from rucket.ports.copies import Room
+    from rucket.ports.copies import DiskUsage
 
 _FILL_MAX: Final = 0.85
 """The old and the new blob coexist until garbage collection, so nearly full nodes widen nothing."""
@@ -39,13 +39,13 @@ class WideningPolicy:
         redundancy: Redundancy,
         clock: Clock,
         delay_s: float,
-        own_room: Callable[[], Room],
+        own_room: Callable[[], DiskUsage],
     ) -> None:
         self._members = members
         self._redundancy = redundancy
         self._clock = clock
         self._delay_s = delay_s
-        self._own_room = own_room
+        self._local_usage = own_room
         self._map = members.map
         self._wanted = self._wanted_profile()
         self._stable_since_s = clock.monotonic_s()
@@ -80,7 +80,7 @@ class WideningPolicy:
     def has_capacity(self) -> bool:
         """See `Widening.has_capacity`."""
         try:
-            rooms = [self._own_room(), *(member.room() for member in self._members.others)]
+            rooms = [self._local_usage(), *(member.room() for member in self._members.others)]
         except DeviceError:
             return False
         return all(room.used_bytes <= _FILL_MAX * room.size_bytes for room in rooms)

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
     from rucket.cluster.members import Members
     from rucket.model.names import BlobId
-    from rucket.ports.copies import Member
+    from rucket.ports.copies import BlobPeer
     from rucket.ports.threads import Threads
 
 
@@ -41,7 +41,7 @@ class WriteQuorum:
         self._needed_count = needed_count
         self._possible = frozenset(names)
         self._confirmed = self._possible & {members.own}
-        self._holders: list[Member] = []
+        self._holders: list[BlobPeer] = []
         self._is_given_up = self._is_awaited = False
 
     @property
@@ -57,7 +57,7 @@ class WriteQuorum:
     def _is_decided(self) -> bool:
         return self._confirmed == self._possible or self._is_reached or self.is_hopeless
 
-    def told_by(self, member: Member) -> Callable[[bool], None]:
+    def told_by(self, member: BlobPeer) -> Callable[[bool], None]:
         """Returns a callback that reports once whether a node has stored the blobs."""
 
         def ended(has_them: bool) -> None:  # noqa: FBT001 - a port calls it

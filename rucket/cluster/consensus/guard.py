@@ -50,7 +50,7 @@ up.
 _RETRY_S: Final = 0.5
 
 
-class GuardedMember(Protocol):
+class GuardedRaftNode(Protocol):
     """The interface of the local node that the guard needs."""
 
     name: str
@@ -114,7 +114,7 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         leases: The read leases of nodes that read without contacting the leader.
     """
 
-    def __init__(self, member: GuardedMember) -> None:
+    def __init__(self, member: GuardedRaftNode) -> None:
         super().__init__(None, None, None)
         self.early: list[tuple[str, Message]] = []
         self.late: list[tuple[str, Message]] = []

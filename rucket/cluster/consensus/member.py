@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from rucket.cluster.consensus.messages import Message
 
 
-class Member:
+class RaftNode:
     """A node of the Raft group.
 
     Args:

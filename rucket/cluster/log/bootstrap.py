@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from rucket.cluster.consensus.messages import Greeting
 
 
-def choose_founder(greetings: Sequence[Greeting], node_count: int) -> tuple[str, str]:
+def choose_bootstrap_node(greetings: Sequence[Greeting], node_count: int) -> tuple[str, str]:
     """Chooses the node that bootstraps the cluster, when no node belongs to a cluster yet.
 
     Args:

@@ -21,11 +21,11 @@ from rucket.cluster.consensus.messages import (
     Fetched,
     Message,
 )
-from rucket.cluster.log.full_disk import once_there_is_room
+from rucket.cluster.log.full_disk import retry_while_disk_full
 from rucket.cluster.log.snapshot_install import (
-    IncomingSeed,
+    IncomingSnapshot,
     SeededError,
-    SeedPlaces,
+    SnapshotPaths,
     newest_checkpoint,
     read_checkpoint_piece,
 )
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 _ANSWER_S_MAX: Final = 10.0
 PIECE_SIZE_BYTES: Final = 2 * 1024 * 1024
 
-HOW_TO_FILL: Final = (
+BACKFILL_ADVICE: Final = (
     "give this node a new data_dir, which is then backfilled from the other nodes. Keep the old "
     "directory, which may hold the last replica of a blob"
 )
@@ -52,7 +52,7 @@ HOW_TO_FILL: Final = (
 _logger = logging.getLogger(__name__)
 
 
-class CatchingUpUser(Protocol):
+class CatchUpUser(Protocol):
     """The interface of the local node that catch-up needs."""
 
     def send(self, name: str, message: Message) -> None:
@@ -72,14 +72,14 @@ class CatchingUpUser(Protocol):
         ...
 
 
-class Reached(NamedTuple):
+class CatchUpPosition(NamedTuple):
     """The position that catch-up has reached, and the peer that supplied the commands."""
 
     anchor: Anchor
     name: str
 
 
-class CatchingUp:
+class CatchUp:
     """Sends this node's catch-up requests and serves the requests of other nodes.
 
     Args:
@@ -91,10 +91,10 @@ class CatchingUp:
 
     def __init__(
         self,
-        user: CatchingUpUser,
+        user: CatchUpUser,
         commands: CommittedCommands,
         disk: Disk,
-        places: SeedPlaces,
+        places: SnapshotPaths,
         tasks: Tasks,
         clock: Clock,
     ) -> None:
@@ -104,7 +104,7 @@ class CatchingUp:
         self._asked_s = 0.0  # The send time of the unanswered request, or 0.
         self._fetched: tuple[str, Fetched] | None = None
         self._piece: tuple[str, CheckpointPiece] | None = None
-        self._seed: IncomingSeed | None = None
+        self._seed: IncomingSnapshot | None = None
         self.trouble = ""
 
     # --- Requesting side
@@ -132,7 +132,7 @@ class CatchingUp:
         else:
             self._piece = name, message
 
-    async def step(self) -> Reached | None:
+    async def step(self) -> CatchUpPosition | None:
         """Processes the received responses and sends the next request.
 
         Raises:
@@ -151,9 +151,9 @@ class CatchingUp:
     def _ask_for_more(self, name: str) -> None:
         self._user.send(name, Fetch(self._commands.last, self._commands.last_hlc))
 
-    async def _take_fetched(self, name: str, fetched: Fetched) -> Reached | None:
+    async def _take_fetched(self, name: str, fetched: Fetched) -> CatchUpPosition | None:
         if fetched.checkpoint:
-            self._ask_for_seed(name, fetched.checkpoint)
+            self._request_snapshot(name, fetched.checkpoint)
             return None
         if fetched.trouble:
             self.complain(fetched.trouble)
@@ -181,13 +181,13 @@ class CatchingUp:
                 "the response of another node", "the commands do not end at the announced position"
             )
         self._asked_s = 0.0
-        return Reached(fetched.anchor, name)
+        return CatchUpPosition(fetched.anchor, name)
 
-    def _ask_for_seed(self, name: str, position: int) -> None:
+    def _request_snapshot(self, name: str, position: int) -> None:
         if self._seed is None or self._seed.position != position:
             if self._seed is not None:
                 self._seed.close()
-            self._seed = IncomingSeed(self._disk, self._places, position)
+            self._seed = IncomingSnapshot(self._disk, self._places, position)
             _logger.warning(
                 "no node's log reaches back to this node's last command, so this node is "
                 "fetching a full checkpoint"
@@ -204,7 +204,7 @@ class CatchingUp:
             self._seed, self._asked_s = None, 0.0  # A newer checkpoint has replaced this one.
             return
         tasks = self._tasks
-        if await once_there_is_room(tasks, lambda: tasks.run_blocking(seed.take, piece)):
+        if await retry_while_disk_full(tasks, lambda: tasks.run_blocking(seed.take, piece)):
             await self._user.overtake_journal()
             raise SeededError(
                 f"this node has fetched its cluster's checkpoint at command {piece.position}, and "
@@ -231,7 +231,7 @@ class CatchingUp:
         finally:
             await self._tasks.run_blocking(tail.close)
 
-    async def answer_with_piece(self, name: str, question: FetchCheckpoint) -> None:
+    async def respond_with_piece(self, name: str, question: FetchCheckpoint) -> None:
         """Sends a piece of a checkpoint to another node."""
         try:
             piece = await self._tasks.run_blocking(
@@ -255,7 +255,7 @@ def _read_piece(tail: LogTail, question: Fetch, last: int) -> list[LogEntry]:
             "the data of this node",
             f"this node has {question.after} commands, but its cluster has only {last}. Either "
             "the data belongs to another cluster, or this cluster has lost commands. Find out "
-            f"which before you change anything. Then {HOW_TO_FILL}",
+            f"which before you change anything. Then {BACKFILL_ADVICE}",
         )
     if question.after:
         (known,) = tail.read(question.after - 1, question.after, 1)
@@ -263,7 +263,7 @@ def _read_piece(tail: LogTail, question: Fetch, last: int) -> list[LogEntry]:
             raise CorruptionError(
                 "the data of this node",
                 f"command {question.after} differs from the cluster's command. To recover, "
-                f"{HOW_TO_FILL}",
+                f"{BACKFILL_ADVICE}",
             )
     if question.after == last:
         return []

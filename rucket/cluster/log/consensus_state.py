@@ -38,15 +38,15 @@ def _interpret(fields: Any) -> dict[str, int]:
 _FORMAT: Final = DocumentFormat(REGION_MEMORY_FORMAT_VERSION, "journals", dict, _interpret)
 
 
-class BeginsAgainError(OperatingError):
+class RestartRequiredError(OperatingError):
     """The process must exit. The next start continues from the state that was saved for it."""
 
 
-class EarlierStateError(BeginsAgainError):
+class EarlierStateError(RestartRequiredError):
     """This node was started with an earlier state of its data directory."""
 
 
-class ClusterMemory:
+class ConsensusState:
     """The contents of ``consensus.json``, including unsaved changes.
 
     Attributes:
@@ -134,7 +134,7 @@ def note_lost_data(disk: Disk, journal: str) -> None:
     Raises:
         StorageFullError, DeviceError: The file cannot be written.
     """
-    memory = ClusterMemory(disk, journal)
+    memory = ConsensusState(disk, journal)
     memory.load()
     if not memory.had_data:
         memory.save()

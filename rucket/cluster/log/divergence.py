@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rucket.cluster.consensus.journal import Journal
-    from rucket.cluster.consensus.member import Member
+    from rucket.cluster.consensus.member import RaftNode
     from rucket.cluster.consensus.messages import Greeting
     from rucket.cluster.log.committed_commands import CommittedCommands
     from rucket.ports.disk import Disk
@@ -176,7 +176,8 @@ class Divergence:
         peer.rejects_this_node = self._session in history.rejected
         peer.claimed_record = max(peer.claimed_record, claimed_record)
         journal = self._ports.journal()
-        # Before a cluster exists, `choose_founder` deals with nodes that bring different data.
+        # Before a cluster exists, `choose_bootstrap_node` deals with nodes that bring different
+        # data.
         if greeting.members or journal.members_at(journal.last_index):
             self._compare(peer)
         self._update_exclusion(peer)
@@ -307,7 +308,7 @@ class Divergence:
             self._compare(peer)
         return peer.is_matched and name not in self.excluded
 
-    def reject_diverged(self, leader: Member) -> None:
+    def reject_diverged(self, leader: RaftNode) -> None:
         """Reject the peers that conflict with this leader, once a majority has confirmed it.
 
         A confirmed leader has every committed command (Raft §5.4), so a peer with more commands

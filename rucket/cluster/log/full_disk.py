@@ -19,7 +19,7 @@ _RETRY_S: Final = 0.5
 _logger = logging.getLogger(__name__)
 
 
-async def once_there_is_room(tasks: Tasks, write: Callable[[], Awaitable[T]]) -> T:
+async def retry_while_disk_full(tasks: Tasks, write: Callable[[], Awaitable[T]]) -> T:
     """Runs `write`, and retries for as long as the disk is full."""
     is_told = False
     while True:

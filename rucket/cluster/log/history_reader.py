@@ -14,7 +14,7 @@ from typing_extensions import override
 
 from rucket.model.copy_messages import LOG_SIZE_BYTES_MAX
 from rucket.model.errors import DeviceError, DeviceUnavailableError, LogPositionLostError
-from rucket.ports.log import LogOfNode
+from rucket.ports.log import LogReader
 from rucket.state.rows import applied_position
 from rucket.store.wal.tail import LogTail
 
@@ -29,10 +29,10 @@ if TYPE_CHECKING:
 _PIECE_SIZE_BYTES: Final = 1024 * 1024
 
 
-class ClusterLog(LogOfNode):
+class ClusterLogReader(LogReader):
     """Reads log records from whichever node still has them."""
 
-    def __init__(self, own: LogOfNode, members: Members) -> None:
+    def __init__(self, own: LogReader, members: Members) -> None:
         self._own = own
         self._members = members
 

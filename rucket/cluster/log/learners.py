@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from rucket.cluster.consensus.journal import Anchor
 
-TOLD_AGAIN_S: Final = 0.15
+LEARNER_HEARTBEAT_S: Final = 0.15
 """The interval at which an idle leader sends heartbeats to the learners."""
 
 KEPT_COUNT_MAX: Final = 4096
@@ -73,7 +73,7 @@ class Learners:
         All entries up to `anchor` are applied, and `hlc` is the timestamp of the last command.
         """
         told_s, told_index = self._told
-        if anchor.index == told_index and now_s - told_s < TOLD_AGAIN_S:
+        if anchor.index == told_index and now_s - told_s < LEARNER_HEARTBEAT_S:
             return {}
         self._told = now_s, anchor.index
         return {name: self._news_for(name, anchor, hlc) for name in names}
@@ -93,7 +93,7 @@ class Learners:
         return Leads(anchor, self._kept[sent - first].hlc, commands)
 
 
-class Told(NamedTuple):
+class LearnerWork(NamedTuple):
     """The next work for a learner.
 
     Attributes:
@@ -134,7 +134,7 @@ class Learner:
         """Stops following, because the node is becoming a voter."""
         self.anchor, self._told = None, []
 
-    def take(self, last: int, last_hlc: int) -> Told | None:
+    def take(self, last: int, last_hlc: int) -> LearnerWork | None:
         """Returns the work from the leader's pending messages, or None if there are no messages.
 
         `last` and `last_hlc` are the sequence number and timestamp of this node's last command.
@@ -145,18 +145,18 @@ class Learner:
         new: list[LogEntry] = []
         followed = None
         for name, leads in told:
-            commands = commands_behind(leads, last, last_hlc)
+            commands = missing_commands(leads, last, last_hlc)
             if commands is None:
-                return Told(told[-1][0], new, followed, lacks_some=True, teller=name)
+                return LearnerWork(told[-1][0], new, followed, lacks_some=True, teller=name)
             if commands:
                 new += commands
                 last, last_hlc = commands[-1].sequence_number, commands[-1].hlc
             if leads.anchor.sequence_number == last:
                 followed = leads.anchor
-        return Told(told[-1][0], new, followed, lacks_some=False, teller="")
+        return LearnerWork(told[-1][0], new, followed, lacks_some=False, teller="")
 
 
-def commands_behind(leads: Leads, last: int, last_hlc: int) -> list[LogEntry] | None:
+def missing_commands(leads: Leads, last: int, last_hlc: int) -> list[LogEntry] | None:
     """Returns the commands in a leader's message that this node lacks.
 
     Returns:

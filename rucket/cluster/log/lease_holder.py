@@ -11,7 +11,7 @@ from rucket.cluster.consensus.leases import LEASE_S
 from rucket.store.read_lease import ReadLease
 
 if TYPE_CHECKING:
-    from rucket.cluster.consensus.member import Member
+    from rucket.cluster.consensus.member import RaftNode
     from rucket.ports.clock import Clock
 
 QUIET_S: Final = 0.25
@@ -39,7 +39,7 @@ class LeaseHolder:
         """Whether the index currently reflects all acknowledged writes."""
         return self._lease.is_valid(self._clock.monotonic_s())
 
-    def is_wanted(self, member: Member) -> bool:
+    def is_wanted(self, member: RaftNode) -> bool:
         """Returns whether the next read index request should ask for a lease.
 
         If so, this method also makes the promise not to vote that a lease requires.
@@ -51,7 +51,7 @@ class LeaseHolder:
         self._asked_s, self._asked_term = now_s, member.journal.term
         return True
 
-    def begin(self, member: Member) -> None:
+    def begin(self, member: RaftNode) -> None:
         """Starts the most recently requested lease, which the leader has granted.
 
         The lease counts from the time of the request, because only the leader knows the time of the
@@ -60,7 +60,7 @@ class LeaseHolder:
         self._given_s, self._given_term = self._asked_s, self._asked_term
         self.adjust(member)
 
-    def adjust(self, member: Member) -> None:
+    def adjust(self, member: RaftNode) -> None:
         """Suspends the lease while entries are unapplied, and ends it if the term or role changes.
 
         Call this method before acknowledging new entries, and again after applying them.

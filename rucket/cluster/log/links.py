@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 _RECONNECT_S: Final = 0.2
 _GREETING_S_MAX: Final = 5.0
 _SILENCE_S_MAX: Final = 5.0
-_FAILURES_UNTOLD_MAX: Final = 5
+_UNLOGGED_FAILURES_MAX: Final = 5
 """Up to this many failed attempts are not logged. A restart takes longer and is worth a log
 line.
 """
@@ -93,7 +93,7 @@ class _Link:
     def failed(self, error: ConnectionLostError) -> None:
         """Records a failed connection attempt, and logs each distinct reason once."""
         self._failure_count += 1
-        if self._failure_count > _FAILURES_UNTOLD_MAX and str(error) != self._told:
+        if self._failure_count > _UNLOGGED_FAILURES_MAX and str(error) != self._told:
             self._told = str(error)
             _logger.warning("no connection for metadata to another node: %s", error)
 

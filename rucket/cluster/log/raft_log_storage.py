@@ -12,8 +12,8 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.cluster.consensus.journal import Journal
-from rucket.cluster.log.consensus_state import ClusterMemory, EarlierStateError
-from rucket.cluster.log.full_disk import once_there_is_room
+from rucket.cluster.log.consensus_state import ConsensusState, EarlierStateError
+from rucket.cluster.log.full_disk import retry_while_disk_full
 from rucket.model.errors import CorruptionError, OperatingError
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ _REMEMBER_S: Final = 5.0
 _logger = logging.getLogger(__name__)
 
 
-class StoredJournal:
+class RaftLogStorage:
     """The journal and its storage. Call `open` first, in a thread that may block.
 
     Args:
@@ -56,7 +56,7 @@ class StoredJournal:
         self._disk, self._directory, self._make_storage = disk, directory, make_storage
         self._tasks, self._random = tasks, random
         self.journal, self.storage = Journal(), make_storage()
-        self.memory = ClusterMemory(disk, directory)
+        self.memory = ConsensusState(disk, directory)
 
     @property
     def record_number(self) -> int:
@@ -121,7 +121,9 @@ class StoredJournal:
     async def write(self) -> None:
         """Makes the pending changes durable."""
         if payloads := self.journal.take_unwritten():
-            records = await once_there_is_room(self._tasks, lambda: self.storage.append(payloads))
+            records = await retry_while_disk_full(
+                self._tasks, lambda: self.storage.append(payloads)
+            )
             self.journal.written(records)
 
     async def let_go(self, applied: int, synced_sequence_number: int) -> None:
@@ -176,7 +178,7 @@ class StoredJournal:
                 self.memory.save()
         self.storage.close()
 
-    async def end_as_earlier_state(self, own: str, known: int, node: str) -> NoReturn:
+    async def restart_after_rollback(self, own: str, known: int, node: str) -> NoReturn:
         """Makes this node, `own`, restart without a vote, because its journal was rolled back.
 
         `node` knows a record that this journal lacks, and must not receive any further message.

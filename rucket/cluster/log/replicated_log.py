@@ -33,7 +33,7 @@ from typing_extensions import override
 from rucket.cluster.consensus.engine import Timing
 from rucket.cluster.consensus.entries import encode_batch
 from rucket.cluster.consensus.journal import Anchor, Journal
-from rucket.cluster.consensus.member import Member
+from rucket.cluster.consensus.member import RaftNode
 from rucket.cluster.consensus.messages import (
     AppendEntries,
     AskPosition,
@@ -50,19 +50,19 @@ from rucket.cluster.consensus.messages import (
     Pledge,
     Position,
 )
-from rucket.cluster.log.bootstrap import choose_founder
-from rucket.cluster.log.catch_up import HOW_TO_FILL, CatchingUp, CatchingUpUser
+from rucket.cluster.log.bootstrap import choose_bootstrap_node
+from rucket.cluster.log.catch_up import BACKFILL_ADVICE, CatchUp, CatchUpUser
 from rucket.cluster.log.clock_comparison import ASK_EVERY_S, ClusterClock
 from rucket.cluster.log.committed_commands import CommittedCommands, tip_of
 from rucket.cluster.log.divergence import Divergence, DivergencePorts
-from rucket.cluster.log.full_disk import once_there_is_room
+from rucket.cluster.log.full_disk import retry_while_disk_full
 from rucket.cluster.log.learners import Learner, Learners
 from rucket.cluster.log.lease_holder import LeaseHolder
 from rucket.cluster.log.links import Links, LinkUser, node_of
 from rucket.cluster.log.proposals import WAITING_S_MAX, AcceptedProposals, Proposals
-from rucket.cluster.log.raft_log_storage import StoredJournal
+from rucket.cluster.log.raft_log_storage import RaftLogStorage
 from rucket.cluster.log.read_barriers import ReadBarriers
-from rucket.cluster.log.voter_changes import Electorate
+from rucket.cluster.log.voter_changes import VoterReconciler
 from rucket.cluster.log.voters import majority_lost, wanted_count
 from rucket.model.errors import (
     CommitUnknownError,
@@ -77,8 +77,8 @@ from rucket.ports.transport import ConnectionLostError
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 
-    from rucket.cluster.log.catch_up import Reached
-    from rucket.cluster.log.snapshot_install import SeedPlaces
+    from rucket.cluster.log.catch_up import CatchUpPosition
+    from rucket.cluster.log.snapshot_install import SnapshotPaths
     from rucket.ports.clock import Clock
     from rucket.ports.disk import Disk
     from rucket.ports.log import ApplyEntries, RefusePayloads
@@ -88,7 +88,7 @@ if TYPE_CHECKING:
     from rucket.store.read_lease import ReadLease
     from rucket.store.wal.wal import Wal
 
-TOLD_MAX: Final = 10_000
+PENDING_EVENTS_MAX: Final = 10_000
 """When this many messages are unprocessed, peers are disconnected and must retry."""
 
 _TICK_S: Final = 0.03
@@ -130,7 +130,7 @@ SERVING: Final = frozenset({State.LEARNER, State.FOLLOWER, State.LEADER})
 
 
 @dataclass(frozen=True, slots=True)
-class MemberPorts:
+class ReplicatedLogPorts:
     """The dependencies of a node.
 
     Attributes:
@@ -139,7 +139,7 @@ class MemberPorts:
     """
 
     disk: Disk
-    places: SeedPlaces
+    places: SnapshotPaths
     commands: Wal
     journal_directory: str
     make_journal: Callable[[], Wal]
@@ -149,7 +149,7 @@ class MemberPorts:
     random: Random
 
 
-class ReplicatedLog(Log, LinkUser, CatchingUpUser):
+class ReplicatedLog(Log, LinkUser, CatchUpUser):
     """The replicated log on one node. Call `open` first, in a thread that may block.
 
     Args:
@@ -161,7 +161,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         self,
         node: str,
         nodes: Collection[str],
-        ports: MemberPorts,
+        ports: ReplicatedLogPorts,
         timing: Timing | None = None,
         lease: ReadLease | None = None,
     ) -> None:
@@ -169,14 +169,14 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         self._commands, self._ports = CommittedCommands(ports.commands), ports
         self._tasks, self._clock = ports.tasks, ports.clock
         self._timing = timing or Timing()
-        self._stored = StoredJournal(
+        self._stored = RaftLogStorage(
             ports.disk, ports.journal_directory, ports.make_journal, ports.tasks, ports.random
         )
         self._memory = self._stored.memory
         self._is_memory_news = False
         # A record that this journal lacks, and its witness.
         self._known_record: tuple[int, str] = (0, "")
-        self._member: Member | None = None
+        self._member: RaftNode | None = None
         self._name = node
         others = sorted(self._nodes.keys() - {node})
         self._links = Links(ports.transport, others, ports.tasks, ports.clock, self)
@@ -196,13 +196,13 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         self._refuse: RefusePayloads | None = None
         self._led_s = ports.clock.monotonic_s()
         self._has_met_leader = False
-        self._catching_up = CatchingUp(
+        self._catching_up = CatchUp(
             self, self._commands, ports.disk, ports.places, ports.tasks, ports.clock
         )
         self._trouble = ""
         self._learner = Learner()
         self._learners = Learners()
-        self._electorate = Electorate(self._commands, ports.clock, self._timing)
+        self._electorate = VoterReconciler(self._commands, ports.clock, self._timing)
         # The time of the last fetch, and the fetch count.
         self._asked: tuple[float, int] = (0.0, 0)
         self._announced: tuple[int, frozenset[str]] = (0, frozenset())  # See `_next_batch`.
@@ -259,7 +259,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
 
     def _join(self, applied: int) -> None:
         clock_s, random = self._clock.monotonic_s, self._random
-        self._member = Member(self._name, self._journal, applied, clock_s, random, self._timing)
+        self._member = RaftNode(self._name, self._journal, applied, clock_s, random, self._timing)
         for name in sorted(self._reachable):
             self._member.connected(name)
 
@@ -520,7 +520,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
 
     def _refuse_too_much(self) -> None:
         """Drops the connection if messages pile up, as happens when the disk is full or slow."""
-        if len(self._events) > TOLD_MAX:
+        if len(self._events) > PENDING_EVENTS_MAX:
             raise ConnectionLostError(
                 "this node has too many unprocessed messages from other nodes"
             )
@@ -575,7 +575,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
                 self._learners.fetches(name)
                 self._tasks.spawn(self._catching_up.answer(name, message), "answer-fetch")
             case FetchCheckpoint():
-                answering = self._catching_up.answer_with_piece(name, message)
+                answering = self._catching_up.respond_with_piece(name, message)
                 self._tasks.spawn(answering, "answer-fetch")
             case Fetched() | CheckpointPiece():
                 self._catching_up.answered(name, message)
@@ -661,7 +661,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         self._review_leadership(member)
         if member.is_leader and member.is_settled:
             self._divergence.reject_diverged(member)
-            self._tell_learners(member)
+            self._notify_learners(member)
             self._electorate.adjust(
                 member, self._reachable, self._learners.positions, self._greetings, self._nodes
             )
@@ -675,7 +675,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
             DivergedHistoryError: the majority has a different history.
         """
         if self._known_record[0]:
-            await self._stored.end_as_earlier_state(self._node, *self._known_record)
+            await self._stored.restart_after_rollback(self._node, *self._known_record)
         if not self._divergence.excluded:
             return
         for name in sorted(self._reachable & self._divergence.excluded):
@@ -690,7 +690,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
             reason = f"{len(late)} commands have waited for the cluster for {WAITING_S_MAX:.0f} s"
             self._refuse(late, CommitUnknownError(reason))
 
-    def _next_batch(self, member: Member) -> bytes | None:
+    def _next_batch(self, member: RaftNode) -> bytes | None:
         """Returns the leader's next entry, or None.
 
         A batch, which may be empty, follows each election and each membership change. That batch
@@ -719,7 +719,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         """
         if not entries:
             return
-        await once_there_is_room(self._tasks, lambda: self._commands.log.take_over(entries))
+        await retry_while_disk_full(self._tasks, lambda: self._commands.log.take_over(entries))
         if not are_in_journal:
             await self._commands.log.sync()
         self._commands.tip = tip_of(entries[-1])
@@ -730,7 +730,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         if pause is not None:
             await pause
 
-    def _speak_to_leader(self, member: Member) -> None:
+    def _speak_to_leader(self, member: RaftNode) -> None:
         """Sends proposals and read index requests to the leader."""
         leader = self._leader
         if leader is None or (leader != self._name and leader not in self._reachable):
@@ -769,7 +769,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
             )
 
     def _tell_position(
-        self, member: Member, name: str, number: int, index: int | None, *, wants_lease: bool
+        self, member: RaftNode, name: str, number: int, index: int | None, *, wants_lease: bool
     ) -> None:
         """Responds to another node's read index request."""
         if not self._divergence.may_read(name):
@@ -779,7 +779,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         self.send(name, Position(number, index or 0, has_lease))
 
     def _hear_position(
-        self, member: Member, number: int, index: int | None, *, has_lease: bool
+        self, member: RaftNode, number: int, index: int | None, *, has_lease: bool
     ) -> None:
         """Handles the response to this node's read index request."""
         if has_lease and number == self._barriers.number:
@@ -792,7 +792,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         return all(greeting is not None and greeting.keeps_leases for greeting in greetings)
 
     # --- Leadership and rollback detection
-    def _review_leadership(self, member: Member) -> None:
+    def _review_leadership(self, member: RaftNode) -> None:
         """Transfers leadership if this node's clock is wrong, or if this node is marked out.
 
         A running node is out when all of its devices have failed. Re-encoding runs on the leader
@@ -840,7 +840,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         if members is not None:
             self._journal.restart_behind(Anchor(0, 0, self._commands.last, members))
         else:
-            founder, self._trouble = choose_founder(greetings, len(self._nodes))
+            founder, self._trouble = choose_bootstrap_node(greetings, len(self._nodes))
             if founder != self._name:
                 return
             others = sorted(each.name for each in greetings if each.name != founder)
@@ -853,7 +853,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         _logger.info("this node belongs to a cluster of %s", ", ".join(sorted(self._nodes)))
 
     # --- Learners
-    def _tell_learners(self, member: Member) -> None:
+    def _notify_learners(self, member: RaftNode) -> None:
         """Sends the commit position to the learners, after each change and periodically."""
         names = sorted(self._reachable - member.members)
         anchor, now_s = self._journal.anchor_at(member.applied), self._clock.monotonic_s()
@@ -861,7 +861,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         for name, news in self._learners.news(names, anchor, hlc, now_s).items():
             self.send(name, news)
 
-    def _hear_without_vote(self, member: Member, name: str, term: int, leads: Leads) -> None:
+    def _hear_without_vote(self, member: RaftNode, name: str, term: int, leads: Leads) -> None:
         """Handles the commit position that the leader sends to a learner."""
         anchor = leads.anchor
         if self._name in anchor.members:
@@ -871,7 +871,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
             if self._journal.term_at(anchor.index) not in (None, anchor.term):
                 self._catching_up.complain(
                     "its Raft log belongs to another cluster, or predates the recovery of this "
-                    f"cluster. To recover, {HOW_TO_FILL}"
+                    f"cluster. To recover, {BACKFILL_ADVICE}"
                 )
                 return
             if anchor.index < member.applied:
@@ -916,7 +916,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         if name in self._reachable:
             self._catching_up.ask(name)
 
-    def _ask_anybody(self, member: Member) -> None:
+    def _ask_anybody(self, member: RaftNode) -> None:
         """Requests the missing commands from the peers that are ahead, in rotation.
 
         The current leader may have joined while this node was down, and only those commands tell
@@ -941,7 +941,7 @@ class ReplicatedLog(Log, LinkUser, CatchingUpUser):
         if ahead:
             self._fetch(ahead[count % len(ahead)])
 
-    async def _go_on_from(self, member: Member, reached: Reached) -> None:
+    async def _go_on_from(self, member: RaftNode, reached: CatchUpPosition) -> None:
         """Continues as a voter or a learner from the position that catch-up has reached."""
         anchor, name = reached
         if self._name in anchor.members:

@@ -16,11 +16,11 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from rucket.cluster.consensus.messages import CheckpointPiece, FetchCheckpoint
-from rucket.cluster.log.consensus_state import BeginsAgainError
+from rucket.cluster.log.consensus_state import RestartRequiredError
 from rucket.model.errors import OperatingError
 from rucket.store.checkpoints.files import (
+    describe_checkpoint,
     list_checkpoints,
-    look_at_checkpoint,
     read_checkpoint,
     verify_checkpoint,
 )
@@ -38,12 +38,12 @@ _NAME: Final = "checkpoint"
 _UNFINISHED: Final = "checkpoint.new"
 
 
-class SeededError(BeginsAgainError):
+class SeededError(RestartRequiredError):
     """This node has fetched a checkpoint and must restart to install it."""
 
 
 @dataclass(frozen=True, slots=True)
-class SeedPlaces:
+class SnapshotPaths:
     """The directories for the fetched checkpoint, the local checkpoints and the WAL."""
 
     seed: str
@@ -68,10 +68,10 @@ def read_checkpoint_piece(disk: Disk, directory: str, question: FetchCheckpoint)
     return CheckpointPiece(question.position, question.offset, 0, b"")
 
 
-class IncomingSeed:
+class IncomingSnapshot:
     """A checkpoint that is being fetched."""
 
-    def __init__(self, disk: Disk, places: SeedPlaces, position: int) -> None:
+    def __init__(self, disk: Disk, places: SnapshotPaths, position: int) -> None:
         self._disk, self._places = disk, places
         self.position = position
         self.offset = 0
@@ -113,7 +113,7 @@ class IncomingSeed:
         return True
 
 
-def begin_with_seed(disk: Disk, places: SeedPlaces, index: Index, random: Random) -> int:
+def begin_with_seed(disk: Disk, places: SnapshotPaths, index: Index, random: Random) -> int:
     """Replaces all index rows with a fetched checkpoint, if there is one.
 
     Blocks, and must be called before anything else is opened.
@@ -126,7 +126,7 @@ def begin_with_seed(disk: Disk, places: SeedPlaces, index: Index, random: Random
     """
     path = posixpath.join(places.seed, _NAME)
     try:
-        seed = look_at_checkpoint(disk, path)
+        seed = describe_checkpoint(disk, path)
     except FileNotFoundError:
         return 0
     with index.transaction() as transaction:

@@ -5,14 +5,14 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final
 
-from rucket.cluster.log.voters import ADD, HAND_OVER, VotersSeen, next_change
+from rucket.cluster.log.voters import ADD, HAND_OVER, VoterView, next_change
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
     from collections.abc import Set as AbstractSet
 
     from rucket.cluster.consensus.engine import Timing
-    from rucket.cluster.consensus.member import Member
+    from rucket.cluster.consensus.member import RaftNode
     from rucket.cluster.consensus.messages import Greeting
     from rucket.cluster.log.committed_commands import CommittedCommands
     from rucket.model.records import ClusterNode
@@ -27,7 +27,7 @@ arriving.
 _logger = logging.getLogger(__name__)
 
 
-class Electorate:
+class VoterReconciler:
     """Reconciles the set of voters while this node is the leader."""
 
     def __init__(self, commands: CommittedCommands, clock: Clock, timing: Timing) -> None:
@@ -47,7 +47,7 @@ class Electorate:
 
     def adjust(
         self,
-        member: Member,
+        member: RaftNode,
         reachable: AbstractSet[str],
         learners: Mapping[str, int],
         greetings: Mapping[str, Greeting],
@@ -66,7 +66,7 @@ class Electorate:
         self._adjusted_s = now_s
         self._report_completed(member)
         change = next_change(
-            VotersSeen(
+            VoterView(
                 own=member.name,
                 voters=voters,
                 ready=[
@@ -93,7 +93,7 @@ class Electorate:
             self._unreported[name] = what
             _logger.info("Proposed to %s voter %s.", "add" if what == ADD else "remove", name)
 
-    def _report_completed(self, member: Member) -> None:
+    def _report_completed(self, member: RaftNode) -> None:
         """Log a change once it is in effect. A new voter must also have the Raft log by then."""
         if not self._unreported or member.has_pending_change:
             return
@@ -110,7 +110,7 @@ class Electorate:
     def _has_caught_up(self, sequence_number: int) -> bool:
         return 0 <= self._commands.last - sequence_number <= _READY_COMMANDS_MAX
 
-    def _voters_in_reach(self, member: Member) -> Iterator[str]:
+    def _voters_in_reach(self, member: RaftNode) -> Iterator[str]:
         """Yields the voters that are responding and have caught up with the leader."""
         journal = member.journal
         for name, index in member.confirmed_indexes().items():

@@ -37,7 +37,7 @@ HAND_OVER: Final = "hand over"
 
 
 @dataclass(frozen=True, slots=True)
-class VotersSeen:
+class VoterView:
     """The leader's view of the voters and nodes.
 
     All names are consensus names, except for the keys of `names` and `nodes`.
@@ -76,7 +76,7 @@ def _crowding(names: Iterable[str], nodes: Mapping[str, ClusterNode]) -> list[in
     return [sum(count * count for count in Counter(level).values()) for level in levels]
 
 
-def next_change(seen: VotersSeen) -> tuple[str, str] | None:
+def next_change(seen: VoterView) -> tuple[str, str] | None:
     """Returns the next change and the affected node, or None if no change is possible or needed."""
     eligible = {
         name
@@ -121,9 +121,7 @@ def next_change(seen: VotersSeen) -> tuple[str, str] | None:
     return None
 
 
-def _promote(
-    seen: VotersSeen, unfit: Sequence[str], ready: Sequence[str]
-) -> tuple[str, str] | None:
+def _promote(seen: VoterView, unfit: Sequence[str], ready: Sequence[str]) -> tuple[str, str] | None:
     """Return the next step towards adding one of the `ready` learners."""
     lost = _lost_voters(seen, unfit)
     for name in lost:
@@ -140,13 +138,13 @@ def _promote(
     return ADD, min(ready, key=merit)
 
 
-def _can_do_without(seen: VotersSeen, name: str) -> bool:
+def _can_do_without(seen: VoterView, name: str) -> bool:
     """Return whether a majority of the other voters is reachable."""
     left = set(seen.voters) - {name}
     return len(left.intersection(seen.in_reach)) * 2 > len(left)
 
 
-def _lost_voters(seen: VotersSeen, unfit: Sequence[str]) -> list[str]:
+def _lost_voters(seen: VoterView, unfit: Sequence[str]) -> list[str]:
     """Return the voters that are not expected to vote again. Two voters always remain."""
 
     def is_lost(name: str) -> bool:
@@ -158,7 +156,7 @@ def _lost_voters(seen: VotersSeen, unfit: Sequence[str]) -> list[str]:
 
 
 def _exchange(
-    seen: VotersSeen, others: Sequence[str], ready: Sequence[str]
+    seen: VoterView, others: Sequence[str], ready: Sequence[str]
 ) -> tuple[str, str] | None:
     """Adds a learner if swapping it for a voter improves the spread. That voter is removed next."""
     voters = set(seen.voters)

@@ -26,13 +26,13 @@ from rucket.state.rules.cluster_rules import JOINING_VERSION
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence
 
-    from rucket.cluster.blobs.surplus_replicas import ExcessCopyRemover
+    from rucket.cluster.blobs.surplus_replicas import SurplusReplicaRemover
     from rucket.cluster.placement import Policy
     from rucket.config.cluster import ClusterSettings
     from rucket.model.records import AgreedPlacement
     from rucket.ports.index import IndexReader
     from rucket.ports.tasks import Tasks
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 LOOK_S: Final = 1.0
 
@@ -115,8 +115,11 @@ async def follow_nodes(
         await tasks.sleep(LOOK_S)
 
 
-async def describe_itself(
-    gateway: Gateway, index: IndexReader, cluster: ClusterSettings, excess: ExcessCopyRemover
+async def publish_node_settings(
+    gateway: ServiceContext,
+    index: IndexReader,
+    cluster: ClusterSettings,
+    excess: SurplusReplicaRemover,
 ) -> NoReturn:
     """Keeps this node's row in the index consistent with its configuration.
 
@@ -184,7 +187,7 @@ def _warn_of_other_placement(choice: PlacementChoice, agreed: PlacementChoice | 
         )
 
 
-async def _is_needed(gateway: Gateway, index: IndexReader) -> bool:
+async def _is_needed(gateway: ServiceContext, index: IndexReader) -> bool:
     """Whether this node is still a voter or is not actually leaving. A node that rejoins under its
     old name replays its earlier departure from the log.
     """

@@ -5,7 +5,7 @@
     first start   poll every second until the expected number of nodes is found, and write
                   state/members.json once all startup checks have passed
     later starts  read state/members.json and refresh the addresses with a single query
-    at run time   poll every `LOOK_AGAIN_S` and write changed addresses to state/members.json
+    at run time   poll every `RECHECK_S` and write changed addresses to state/members.json
 
 Discovery never changes the set of nodes, because a DNS mistake could otherwise cost the cluster its
 quorum. It does update addresses, including those of nodes that were added later. This is safe
@@ -24,7 +24,7 @@ from typing_extensions import override
 
 from rucket.config.cluster import NODE_COUNT_MAX, ClusterSettings, check_member
 from rucket.config.discovery import Ec2Source, parse_source
-from rucket.datadir.member_registry import MemberRegister
+from rucket.datadir.member_registry import MemberRegistry
 from rucket.disk.os_disk import OsDisk
 from rucket.model.bind_address import BindAddress
 from rucket.model.errors import (
@@ -48,24 +48,26 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Tasks
 
 LOOK_S: Final = 1.0
-LOOK_AGAIN_S: Final = 10.0
+RECHECK_S: Final = 10.0
 
 Members = dict[str, BindAddress]
 
 _log = get_logger(__name__)
 
 
-class FoundCluster(ClusterSettings):
+class DiscoveredCluster(ClusterSettings):
     """The ``[cluster]`` settings after discovery. Node addresses are read from the registry on each
     access, because the maintenance process updates them when a node moves.
     """
 
-    _register: MemberRegister | None = PrivateAttr(None)
+    _register: MemberRegistry | None = PrivateAttr(None)
     _last: Members = PrivateAttr(default_factory=dict)
     _asked: ClusterSettings | None = PrivateAttr(None)
 
     @classmethod
-    def of(cls, asked: ClusterSettings, members: Members, register: MemberRegister) -> FoundCluster:
+    def of(
+        cls, asked: ClusterSettings, members: Members, register: MemberRegistry
+    ) -> DiscoveredCluster:
         """Returns a copy of `asked` with the discovered nodes filled in.
 
         Raises:
@@ -132,7 +134,7 @@ def with_members(settings: Settings, clock: Clock, sleep: Callable[[float], None
     asked = settings.cluster
     if not asked.discover:
         return settings
-    register = MemberRegister(OsDisk(), settings.storage.directory.members)
+    register = MemberRegistry(OsDisk(), settings.storage.directory.members)
     finder = build_finder(asked)
     try:
         is_first_start = not register.read()
@@ -149,7 +151,7 @@ def with_members(settings: Settings, clock: Clock, sleep: Callable[[float], None
                 "cluster.expect_nodes is ignored: the cluster keeps the nodes of its first start",
                 members=sorted(members),
             )
-    cluster = FoundCluster.of(asked, members, register)
+    cluster = DiscoveredCluster.of(asked, members, register)
     _log.info(
         "discovered the cluster's nodes",
         node=cluster.node_id,
@@ -165,7 +167,7 @@ def write_members(settings: Settings) -> None:
     Raises:
         OperatingError: the node registry cannot be read or written.
     """
-    if isinstance(settings.cluster, FoundCluster):
+    if isinstance(settings.cluster, DiscoveredCluster):
         settings.cluster.write_down()
 
 
@@ -234,7 +236,7 @@ def await_members(
 class MemberWatch:
     """Compares the advertised node addresses with the recorded addresses."""
 
-    def __init__(self, finder: MemberFinder, register: MemberRegister) -> None:
+    def __init__(self, finder: MemberFinder, register: MemberRegistry) -> None:
         self._finder = finder
         self._register = register
         self._strangers: list[str] = []
@@ -289,7 +291,7 @@ async def follow_members(tasks: Tasks, watch: MemberWatch, index: IndexReader) -
             await tasks.run_blocking(watch.look, added)
         except OperatingError as error:
             _log.warning("cannot look up the addresses of the nodes", reason=str(error))
-        await tasks.sleep(LOOK_AGAIN_S)
+        await tasks.sleep(RECHECK_S)
 
 
 def _look(finder: MemberFinder) -> tuple[Members, list[str]]:

@@ -19,13 +19,13 @@ from rucket.state.rows import cluster_nodes
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.cluster.absences import Absences
+    from rucket.cluster.absences import DownNodeTracker
     from rucket.cluster.members import Members
     from rucket.observe.repair_metrics import RepairMetrics
     from rucket.ports.cluster import ClusterView, NodeReport
-    from rucket.ports.copies import Room
+    from rucket.ports.copies import DiskUsage
     from rucket.ports.index import IndexReader
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 LOOK_S: Final = 1.0
 
@@ -41,13 +41,17 @@ class OwnState(NamedTuple):
         observer: publishes this node's view, so that the leader can request it.
     """
 
-    room: Callable[[], Room]
+    room: Callable[[], DiskUsage]
     has_storage: Callable[[], bool]
     observer: RepairMetrics
 
 
-async def decide_who_is_out(
-    gateway: Gateway, index: IndexReader, members: Members, absences: Absences, own: OwnState
+async def mark_nodes_out(
+    gateway: ServiceContext,
+    index: IndexReader,
+    members: Members,
+    absences: DownNodeTracker,
+    own: OwnState,
 ) -> NoReturn:
     """Watches the other nodes. While this node leads, it also marks nodes as out or in."""
     assert gateway.cluster is not None, "there are other nodes"
@@ -60,10 +64,10 @@ async def decide_who_is_out(
 
 
 async def _watch(
-    gateway: Gateway,
+    gateway: ServiceContext,
     index: IndexReader,
     members: Members,
-    absences: Absences,
+    absences: DownNodeTracker,
     own: OwnState,
     view: ClusterView,
 ) -> None:
@@ -116,7 +120,7 @@ def _reports(members: Members) -> dict[str, NodeReport | None]:
     return reports
 
 
-def _fill(members: Members, own_room: Callable[[], Room]) -> float | None:
+def _fill(members: Members, own_room: Callable[[], DiskUsage]) -> float | None:
     """Returns the combined fill ratio of the reachable nodes, or None if it is unknown. Blocks."""
     rooms = [own_room()]
     for member in members.others:

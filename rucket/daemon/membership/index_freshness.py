@@ -14,14 +14,14 @@ from rucket.model.errors import OperatingError
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 LOOK_S: Final = 2.0
 PATIENCE_S: Final = 5.0
 AGE_S_MAX: Final = 10.0
 
 
-class CurrentIndex:
+class IndexFreshness:
     """Issues periodic read barriers on behalf of callers that cannot wait for a barrier.
 
     Args:
@@ -29,7 +29,7 @@ class CurrentIndex:
             index. They would otherwise act on an old placement for a moment after a long pause.
     """
 
-    def __init__(self, gateway: Gateway, refresh: Callable[[], None] = lambda: None) -> None:
+    def __init__(self, gateway: ServiceContext, refresh: Callable[[], None] = lambda: None) -> None:
         self._refresh = refresh
         self._gateway = gateway
         self._seen_s = float("-inf")

@@ -39,7 +39,7 @@ async def raise_alone(
 
 
 @dataclass(frozen=True, slots=True)
-class NodeOfCluster:
+class KnownVersions:
     """A node's knowledge of the cluster versions in use.
 
     Attributes:
@@ -54,7 +54,7 @@ class NodeOfCluster:
 
 
 async def raise_with_others(
-    tasks: Tasks, store: Store, index: IndexReader, random: Random, node: NodeOfCluster
+    tasks: Tasks, store: Store, index: IndexReader, random: Random, node: KnownVersions
 ) -> None:
     """On the leader, proposes this node's version once all nodes announce it. Returns when that
     version is active.
@@ -92,7 +92,7 @@ async def raise_with_others(
             )
 
 
-def _older_nodes(nodes: Iterable[ClusterNode], node: NodeOfCluster) -> set[str]:
+def _older_nodes(nodes: Iterable[ClusterNode], node: KnownVersions) -> set[str]:
     """Returns the nodes that have not announced this node's version since this node started.
 
     The check includes connected nodes that are not yet in the index, and excludes nodes that have

@@ -24,7 +24,7 @@ _WAITING_BYTES_MAX: Final = 4 * 1024 * 1024
 _logger = logging.getLogger(__name__)
 
 
-class BucketLogs:
+class BucketAccessLogs:
     """Buffers the bucket access log lines for the requests of this process."""
 
     def __init__(self, log: ServerAccessLog, writer: AccessLogWriter) -> None:

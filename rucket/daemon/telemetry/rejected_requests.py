@@ -35,7 +35,7 @@ _KEY_LENGTH_MAX: Final = 128
 _logger = logging.getLogger(__name__)
 
 
-class _Culprit(NamedTuple):
+class _RejectedClient(NamedTuple):
     error_code: str
     access_key_id: str
     remote: str
@@ -45,7 +45,7 @@ class RefusedRequests:
     """Logs authentication failures with rate limiting."""
 
     def __init__(self) -> None:
-        self._told: dict[_Culprit, tuple[float, int]] = {}  # last log time, requests since
+        self._told: dict[_RejectedClient, tuple[float, int]] = {}  # last log time, requests since
         self._counted_from_s, self._line_count = 0.0, 0
 
     def take(self, report: RequestReport) -> None:
@@ -53,7 +53,7 @@ class RefusedRequests:
         if report.error_code not in _REASONS:
             return
         now_s = report.finished_ms / 1000
-        culprit = _Culprit(report.error_code, claimed_key(report), report.remote)
+        culprit = _RejectedClient(report.error_code, claimed_key(report), report.remote)
         told_s, count = self._told.get(culprit, (-LOG_INTERVAL_S, 0))
         if abs(now_s - told_s) < LOG_INTERVAL_S:
             self._told[culprit] = told_s, count + 1

@@ -14,7 +14,7 @@ from rucket.observe.metrics import FOLD_INTERVAL_S, RequestMetrics
 from rucket.wire.s3.protocol.request_observer import RequestObserver
 
 if TYPE_CHECKING:
-    from rucket.daemon.telemetry.bucket_logs import BucketLogs
+    from rucket.daemon.telemetry.bucket_logs import BucketAccessLogs
     from rucket.ports.clock import Clock
     from rucket.ports.tasks import Tasks
     from rucket.wire.s3.protocol.request_observer import RequestReport
@@ -36,7 +36,7 @@ class RequestRecorder(RequestObserver):
     """
 
     def __init__(
-        self, clock: Clock, *, log_requests: bool, pretty: bool, bucket_logs: BucketLogs
+        self, clock: Clock, *, log_requests: bool, pretty: bool, bucket_logs: BucketAccessLogs
     ) -> None:
         self._clock = clock
         self._metrics = RequestMetrics()

@@ -3,7 +3,7 @@
 ::
 
     client ──> `trace_clients` ── application ── `TracedCommits` ──> node, and the cluster's log
-                                              ├─ `CopiesClient`  ──> `trace_nodes` of another node
+                                              ├─ `ReplicaClient`  ──> `trace_nodes` of another node
                                               └─ `RegionClient`  ──> another region
 
 Each arrow is a child span of the request's span. `rucket.daemon.telemetry.span_export` exports the
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from rucket.net.remote_commits import RemoteCommits
     from rucket.ports.asgi import Application, Message, Receive, Scope, Send
     from rucket.ports.cluster import ClusterView
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.wire.s3.protocol.request_observer import RequestReport
 
 _TRACE_PARENT: Final = TRACE_PARENT.encode()
@@ -47,7 +47,7 @@ _SERVER_ERROR: Final = 500
 class RequestTracing:
     """Adds tracing to the applications and the request observer of a gateway process."""
 
-    def __init__(self, settings: Settings, gateway: Gateway) -> None:
+    def __init__(self, settings: Settings, gateway: ServiceContext) -> None:
         self._include_keys = settings.tracing.include_keys
         self._tracer, self.delivery = build_tracer(settings, gateway)
 
@@ -106,7 +106,7 @@ class RequestTracing:
         return answer
 
 
-def build_request_tracing(settings: Settings, gateway: Gateway) -> RequestTracing | None:
+def build_request_tracing(settings: Settings, gateway: ServiceContext) -> RequestTracing | None:
     """Builds request tracing, or returns None if tracing is disabled."""
     return RequestTracing(settings, gateway) if settings.tracing.is_on else None
 

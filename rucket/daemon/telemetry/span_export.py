@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from typing import NoReturn
 
     from rucket.config.settings import Settings
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 SPANS_PER_MESSAGE_MAX: Final = 512
 SEND_INTERVAL_S: Final = 1.0
@@ -27,7 +27,7 @@ _LAST_S_MAX: Final = 2.0
 _logger = logging.getLogger(__name__)
 
 
-class SpanDelivery:
+class SpanExporter:
     """Sends finished spans to the collector."""
 
     def __init__(self, queue: SpanQueue, collector: TraceCollector, metrics: TraceMetrics) -> None:
@@ -80,7 +80,7 @@ class SpanDelivery:
         self._trouble = trouble
 
 
-def build_tracer(settings: Settings, gateway: Gateway) -> tuple[Tracer, SpanDelivery]:
+def build_tracer(settings: Settings, gateway: ServiceContext) -> tuple[Tracer, SpanExporter]:
     """Builds a process's tracer and span exporter."""
     tracing, cluster = settings.tracing, settings.cluster
     queue = SpanQueue()
@@ -92,10 +92,10 @@ def build_tracer(settings: Settings, gateway: Gateway) -> tuple[Tracer, SpanDeli
     }
     collector = TraceCollector(CollectorTarget(tracing.url, tracing.header_values(), resource))
     tracer = Tracer(gateway.clock, gateway.random, queue, tracing.sample_ratio)
-    return tracer, SpanDelivery(queue, collector, TraceMetrics())
+    return tracer, SpanExporter(queue, collector, TraceMetrics())
 
 
-def trace_background_work(settings: Settings, gateway: Gateway) -> SpanDelivery | None:
+def trace_background_work(settings: Settings, gateway: ServiceContext) -> SpanExporter | None:
     """Lets outgoing calls start traces in the current task and the tasks that it spawns. Returns
     None if tracing is disabled.
     """

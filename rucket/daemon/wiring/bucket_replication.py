@@ -24,14 +24,14 @@ if TYPE_CHECKING:
     from rucket.daemon.wiring.job_resources import JobResources
     from rucket.jobs.runner import Job
     from rucket.service.bucket_replication.targets import ReplicaTarget
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 LARGE_OBJECTS_AT_ONCE: Final = 2
 """The number of large objects that are sent to a target concurrently with small objects."""
 
 
 def build_replication(
-    settings: Settings, gateway: Gateway, resources: JobResources
+    settings: Settings, gateway: ServiceContext, resources: JobResources
 ) -> tuple[list[Job], list[BacklogWatch]]:
     """Builds the replication jobs and their backlog monitors.
 

@@ -21,38 +21,38 @@ from rucket.cluster.blobs.repair_backlog import ClusterRepairBacklog
 from rucket.cluster.blobs.replica_readers import LocalBlobs
 from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
 from rucket.cluster.fullness import is_full_alone
-from rucket.cluster.log.history_reader import ClusterLog
+from rucket.cluster.log.history_reader import ClusterLogReader
 from rucket.cluster.log.snapshot_install import begin_with_seed
-from rucket.daemon.telemetry.bucket_logs import BucketLogs
+from rucket.daemon.telemetry.bucket_logs import BucketAccessLogs
 from rucket.daemon.telemetry.request_tracing import TracedCommits
 from rucket.daemon.version import VERSION
 from rucket.daemon.wiring.regions import build_peers, connect_regions
 from rucket.daemon.wiring.replicas import ClusterParts, connect_cluster
 from rucket.daemon.wiring.replicated_log import (
-    WHEN_TOLD,
-    MemberLog,
+    SYNC_ON_REQUEST,
+    ReplicatedLogParts,
     build_member_log,
     shared_sealing_key,
 )
 from rucket.datadir.damaged_metadata import finding_damage
-from rucket.datadir.format_upgrade import FormatRaiser
-from rucket.datadir.key_registry import KeyRegister
+from rucket.datadir.format_upgrade import FormatUpgrader
+from rucket.datadir.key_registry import KeyRegistry
 from rucket.datadir.run_files import (
-    JobsOfNodes,
+    ClusterJobs,
     absent_copies_file,
     jobs_file,
     repair_work_file,
 )
 from rucket.devices.administration import DeviceAdministration
 from rucket.devices.node_devices import (
-    CompactionOfDevice,
+    DeviceCompaction,
+    DeviceDrainer,
     DeviceWatch,
-    DrainOfDevice,
     NodeDevices,
     open_node_devices,
 )
 from rucket.disk.os_disk import OsDisk
-from rucket.jobs.access_logs import LogDelivery
+from rucket.jobs.access_logs import AccessLogDelivery
 from rucket.jobs.compaction import PacedCompaction, named_blobs
 from rucket.jobs.event_delivery import STREAM as EVENTS
 from rucket.jobs.event_delivery import EventDelivery, end_of_events_job
@@ -74,11 +74,11 @@ from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom, disk_read_count
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.encryption.object_encryption import ObjectEncryption
-from rucket.service.gateway import Gateway, HostNames, ServiceSettings
+from rucket.service.gateway import HostNames, ServiceContext, ServiceSettings
 from rucket.service.geo.coordination import RegionCoordinator
 from rucket.service.geo.global_writes import GlobalWrites
 from rucket.service.geo.outgoing import OutgoingChanges
-from rucket.service.geo.own_region import CommitsOfRegion
+from rucket.service.geo.own_region import RegionCommits
 from rucket.service.open_readers import OpenReaders
 from rucket.service.upload_memory import UploadMemory
 from rucket.state.rows import applied_position
@@ -86,14 +86,14 @@ from rucket.store.access_log_spool import AccessLogSpool, AccessLogWriter, Spool
 from rucket.store.blobs.blob_ids import packed_id_prefix
 from rucket.store.blobs.packed.compactor import Compactor
 from rucket.store.checkpoints.files import list_checkpoints
-from rucket.store.checkpoints.keeping import LogNeededByCheckpoints
-from rucket.store.index.caching_reader import RememberingReader
-from rucket.store.index.offloading_reader import SqlitePatientReader
+from rucket.store.checkpoints.keeping import CheckpointLogRetention
+from rucket.store.index.caching_reader import CachingIndexReader
+from rucket.store.index.offloading_reader import OffloadingIndexReader
 from rucket.store.index.replacement import finish_replacement
 from rucket.store.index.sqlite_index import FreshIndexReader, SqliteIndex, SqliteIndexReader
-from rucket.store.index.stamping_index import StampingIndex
-from rucket.store.lease_files import LeaseFile, LeaseFiles
-from rucket.store.log_cursors import LogCursors, LogNeededByCursors, LogNeededByStreams
+from rucket.store.index.stamping_index import ChangeTrackingIndex
+from rucket.store.lease_files import WatermarkFile, WatermarkFiles
+from rucket.store.log_cursors import CursorLogRetention, LogCursors, StreamLogRetention
 from rucket.store.read_lease import ReadLease
 from rucket.store.rebuilding import CheckpointSource
 from rucket.store.reserve import Reserve
@@ -122,7 +122,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import IndexReader
     from rucket.store.blobs.node_blobs import NodeBlobs
     from rucket.store.blobs.packed.packed_blobs import PackedBlobs
-    from rucket.store.index.row_stamps import RowStamps
+    from rucket.store.index.row_stamps import RowVersions
     from rucket.store.sync_strategy import SyncStrategy
 
 _NODE_THREAD_COUNT = 4
@@ -148,13 +148,13 @@ class NodeParts:
     blobs: NodeBlobs
     is_synced_later: bool
     directory: DataDirectory
-    formats: FormatRaiser
+    formats: FormatUpgrader
     tasks: AsyncioTasks
     log: Wal
-    index: StampingIndex
+    index: ChangeTrackingIndex
     store: Store
     server: CommitServer
-    member: MemberLog | None
+    member: ReplicatedLogParts | None
     reserve: Reserve
 
     def begin_with_seed(self) -> None:
@@ -233,7 +233,7 @@ class NodeParts:
         return checkpoints[-1].position if checkpoints else 0
 
 
-def build_node(settings: Settings, row_stamps: RowStamps) -> NodeParts:
+def build_node(settings: Settings, row_stamps: RowVersions) -> NodeParts:
     """Creates the data directory if necessary and builds the node's components without starting
     them.
     """
@@ -242,7 +242,7 @@ def build_node(settings: Settings, row_stamps: RowStamps) -> NodeParts:
     reserve = Reserve(disk, directory.root)
     reserve.release_for_start()
     directory.prepare(clock, random, finishes_upgrades=settings.storage.finishes_upgrades)
-    formats = FormatRaiser(directory)
+    formats = FormatUpgrader(directory)
     cluster = settings.cluster
     has_own_key = settings.auth.sealing_key is not None
     directory.make_sealing_key(random, None if has_own_key else shared_sealing_key(cluster))
@@ -256,7 +256,7 @@ def build_node(settings: Settings, row_stamps: RowStamps) -> NodeParts:
         random,
         segment_size_bytes=settings.storage.wal.segment_size_bytes,
         segment_age_s=settings.storage.wal.segment_age_s,
-        sync=WHEN_TOLD if cluster.is_on else sync,
+        sync=SYNC_ON_REQUEST if cluster.is_on else sync,
         observer=WalMetrics(),
     )
     member, lease = None, ReadLease(row_stamps.lease)
@@ -264,7 +264,7 @@ def build_node(settings: Settings, row_stamps: RowStamps) -> NodeParts:
         member = build_member_log(cluster, directory, log, disk, tasks, clock, random, lease)
     finish_replacement(disk, directory.index)
     with finding_damage(is_member=cluster.is_on):
-        index = StampingIndex(SqliteIndex(directory.index, disk), row_stamps)
+        index = ChangeTrackingIndex(SqliteIndex(directory.index, disk), row_stamps)
     is_synced_later = sync.mode is not SyncMode.ALWAYS
     cursors = LogCursors(disk, directory.log_cursors)
     store = Store(
@@ -273,9 +273,9 @@ def build_node(settings: Settings, row_stamps: RowStamps) -> NodeParts:
         tasks,
         clock,
         [
-            LogNeededByCheckpoints(disk, directory.checkpoints),
-            LogNeededByCursors(cursors, log, settings.events.backlog_bytes_max),
-            LogNeededByStreams(
+            CheckpointLogRetention(disk, directory.checkpoints),
+            CursorLogRetention(cursors, log, settings.events.backlog_bytes_max),
+            StreamLogRetention(
                 partial(SqliteIndexReader, directory.index),
                 log,
                 settings.storage.wal.stream_backlog_bytes_max,
@@ -309,7 +309,7 @@ def build_node(settings: Settings, row_stamps: RowStamps) -> NodeParts:
 class GatewayParts:
     """The components of a gateway or maintenance process. Both are clients of the node process."""
 
-    gateway: Gateway
+    gateway: ServiceContext
     tasks: AsyncioTasks
     commits: RemoteCommits
     index: SqliteIndexReader
@@ -317,7 +317,7 @@ class GatewayParts:
     cluster: ClusterParts | None
 
 
-def build_gateway(settings: Settings, row_stamps: RowStamps) -> GatewayParts:
+def build_gateway(settings: Settings, row_stamps: RowVersions) -> GatewayParts:
     """Builds a gateway process. The node must already have prepared the data directory."""
     sync = settings.storage.sync
     return _build_client(
@@ -327,7 +327,7 @@ def build_gateway(settings: Settings, row_stamps: RowStamps) -> GatewayParts:
 
 def build_maintenance(
     settings: Settings,
-    row_stamps: RowStamps | None,
+    row_stamps: RowVersions | None,
     thread_count: int = _MAINTENANCE_THREAD_COUNT,
 ) -> GatewayParts:
     """Builds the maintenance process. The node must already have prepared the data directory.
@@ -338,35 +338,35 @@ def build_maintenance(
     return _build_client(settings, row_stamps, thread_count, ALWAYS, answers_requests=False)
 
 
-def build_lease(settings: Settings) -> LeaseFile:
+def build_lease(settings: Settings) -> WatermarkFile:
     """Builds the file in which a gateway publishes its garbage collection watermark."""
     name = f"gateway-{SystemRandom().token_bytes(_LEASE_NAME_SIZE_BYTES).hex()}"
-    return LeaseFile(OsDisk(), settings.storage.directory.leases, name)
+    return WatermarkFile(OsDisk(), settings.storage.directory.leases, name)
 
 
-def build_leases(settings: Settings) -> LeaseFiles:
+def build_leases(settings: Settings) -> WatermarkFiles:
     """Builds the reader for the garbage collection watermarks of all gateway processes."""
     silence_s_max = settings.storage.garbage.reader_lease_s
-    return LeaseFiles(OsDisk(), settings.storage.directory.leases, SystemClock(), silence_s_max)
+    return WatermarkFiles(OsDisk(), settings.storage.directory.leases, SystemClock(), silence_s_max)
 
 
-def build_bucket_logs(settings: Settings, gateway: Gateway) -> BucketLogs:
+def build_bucket_logs(settings: Settings, gateway: ServiceContext) -> BucketAccessLogs:
     """Builds the writer of bucket access logs for a gateway process."""
     directory, logs = settings.storage.directory, settings.storage.access_logs
     limits = SpoolLimits(logs.interval_s, logs.object_size_bytes, logs.backlog_bytes_max)
     writer = AccessLogWriter(OsDisk(), directory.access_logs, gateway.clock, gateway.random, limits)
-    return BucketLogs(ServerAccessLog(gateway), writer)
+    return BucketAccessLogs(ServerAccessLog(gateway), writer)
 
 
-def build_log_delivery(settings: Settings, gateway: Gateway) -> LogDelivery:
+def build_log_delivery(settings: Settings, gateway: ServiceContext) -> AccessLogDelivery:
     """Builds the access log delivery for the maintenance process."""
     spool = AccessLogSpool(OsDisk(), settings.storage.directory.access_logs)
-    return LogDelivery(gateway, spool, AccessLogMetrics())
+    return AccessLogDelivery(gateway, spool, AccessLogMetrics())
 
 
 def build_scrubber(
     settings: Settings,
-    gateway: Gateway,
+    gateway: ServiceContext,
     replace: Callable[[BlobId], None] | None,
     throttle: Throttle,
     resources: JobResources,
@@ -419,7 +419,7 @@ def build_events(settings: Settings, parts: GatewayParts, resources: JobResource
     index, tail = resources.open_index(), resources.open_log()
     webhook = resources.keep(Webhook(target))
     tasks = resources.keep(AsyncioTasks(1))  # a dedicated thread, because the sink may be slow
-    log = tail if parts.cluster is None else ClusterLog(tail, parts.cluster.members)
+    log = tail if parts.cluster is None else ClusterLogReader(tail, parts.cluster.members)
     follower = LogFollower(
         EVENTS, FollowerPorts(index, log, gateway.commits, tasks, gateway.clock, gateway.random)
     )
@@ -433,7 +433,7 @@ def build_events(settings: Settings, parts: GatewayParts, resources: JobResource
     return delivery.job(events.poll_interval_ms / _MS_PER_S, take_along)
 
 
-def build_rotation(settings: Settings, gateway: Gateway) -> Job | None:
+def build_rotation(settings: Settings, gateway: ServiceContext) -> Job | None:
     """Builds the job that rewraps data keys under the active master key. Returns None if no
     previous master key is in use.
 
@@ -443,7 +443,7 @@ def build_rotation(settings: Settings, gateway: Gateway) -> Job | None:
     ring = gateway.encryption.ring
     if ring is None:
         return None
-    register = KeyRegister(OsDisk(), settings.storage.directory.key_register)
+    register = KeyRegistry(OsDisk(), settings.storage.directory.key_register)
     in_use = (bytes.fromhex(key.id) for key in register.read())
     previous = tuple(key_id for key_id in in_use if key_id != ring.active.key_id)
     if not previous:
@@ -458,7 +458,7 @@ def build_compactions(
     devices, index = parts.devices, resources.open_index()
     metrics = PackedMetrics()
 
-    def compactor(number: int, packed: PackedBlobs) -> CompactionOfDevice:
+    def compactor(number: int, packed: PackedBlobs) -> DeviceCompaction:
         compactor = Compactor(
             packed,
             parts.gateway.clock,
@@ -466,7 +466,7 @@ def build_compactions(
             settings.storage.packed.compaction_dead_ratio_min,
             metrics.of_device(number),
         )
-        return CompactionOfDevice(compactor, devices.marks, number)
+        return DeviceCompaction(compactor, devices.marks, number)
 
     draining = {device.number for device in devices.draining}
     compactors = [
@@ -488,7 +488,7 @@ def _build_drain(
     """Builds the job that drains devices, which is throttled in the same way as compaction."""
     index, metrics = resources.open_index(), DrainMetrics()
     drains = [
-        DrainOfDevice(
+        DeviceDrainer(
             parts.devices,
             device,
             resources.directory,
@@ -505,7 +505,7 @@ def _build_drain(
 
 def _build_client(
     settings: Settings,
-    row_stamps: RowStamps | None,
+    row_stamps: RowVersions | None,
     thread_count: int,
     sync: SyncStrategy,
     *,
@@ -548,12 +548,12 @@ def _build_client(
     looked_at: IndexReader = index
     if answers_requests:
         open_reader = partial(SqliteIndexReader, directory.index)
-        patient_index = SqlitePatientReader(open_reader, clock, disk_read_count)
+        patient_index = OffloadingIndexReader(open_reader, clock, disk_read_count)
         looked_at = patient_index.watch(index)
     node = TracedCommits(commits) if is_traced else commits
     own_commits: Commits = node
     if row_stamps is not None:
-        looked_at = RememberingReader(looked_at, row_stamps)
+        looked_at = CachingIndexReader(looked_at, row_stamps)
     blobs: Blobs = devices.blobs
     if cluster is not None:
         blobs = ReplicatedBlobs(
@@ -565,7 +565,7 @@ def _build_client(
         key_service=settings.storage.encryption.key_service(random),
     )
     distant: dict[str, RegionClient] = {}
-    coordinate: Callable[[Gateway], Commits] | None = None
+    coordinate: Callable[[ServiceContext], Commits] | None = None
     if settings.geo.is_on:
         own_region = settings.server.region
         global_writes = None
@@ -578,8 +578,8 @@ def _build_client(
             peers = build_peers(settings, distant)
             global_writes = GlobalWrites(looked_at, outgoing, peers, tasks, service_settings)
             coordinate = partial(RegionCoordinator, outgoing=outgoing, peers=peers)
-        own_commits = CommitsOfRegion(own_commits, own_region, global_writes)
-    gateway = Gateway(
+        own_commits = RegionCommits(own_commits, own_region, global_writes)
+    gateway = ServiceContext(
         index=looked_at,
         commits=own_commits,
         blobs=blobs,
@@ -603,7 +603,7 @@ def _build_client(
         open_log=partial(LogTail, OsDisk(), directory.log),
         distant=distant,
         devices=DeviceAdministration(directory),
-        jobs=JobsOfNodes(
+        jobs=ClusterJobs(
             settings.cluster.node_id if settings.cluster.is_on else service_settings.node_id,
             jobs_file(directory),
             None if cluster is None else cluster.members,

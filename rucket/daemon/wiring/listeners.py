@@ -15,14 +15,14 @@ if TYPE_CHECKING:
 
     from rucket.config.settings import Settings
     from rucket.model.bind_address import BindAddress
-    from rucket.net.http.request_head import RefusedHeadError
+    from rucket.net.http.request_head import MalformedRequestError
     from rucket.ports.asgi import Application, HeaderPairs
 
 _BODY_MEMORY_BYTES_MAX: Final = 64 * 1024 * 1024
 _HEAD_SIZE_BYTES_MAX: Final = 8 * 1024
 
 
-def refuse_head(error: RefusedHeadError) -> tuple[HeaderPairs, bytes]:
+def refuse_head(error: MalformedRequestError) -> tuple[HeaderPairs, bytes]:
     """Builds the response to a request with malformed headers."""
     return render_refused_head(error.status, error.reason)
 

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from rucket.daemon.wiring.job_resources import JobResources
     from rucket.net.http.server import HttpServer
     from rucket.ports.asgi import Application
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 _SEND_TIMEOUT_S: Final = 60.0
 _IDLE_S: Final = 120.0
@@ -92,7 +92,7 @@ def build_peers(settings: Settings, clients: Mapping[str, RegionClient]) -> list
 
 
 async def serve_regions(
-    settings: Settings, gateway: Gateway, s3: Application, tracing: RequestTracing | None
+    settings: Settings, gateway: ServiceContext, s3: Application, tracing: RequestTracing | None
 ) -> HttpServer:
     """Starts serving requests from other regions. All gateway processes share the port.
 
@@ -121,7 +121,7 @@ class StreamParts(NamedTuple):
 
 
 def build_streams(
-    settings: Settings, gateway: Gateway, resources: JobResources
+    settings: Settings, gateway: ServiceContext, resources: JobResources
 ) -> list[StreamParts]:
     """Builds a stream for each peer region. Each stream has dedicated threads and connections,
     because it may block for a long time.

@@ -4,7 +4,8 @@
 
     gateway       `connect_cluster` ──> `ReplicatedBlobs` on the local blobs, for all requests
                   `serve_copies`    ──> serves the local blobs to peers
-    maintenance   `connect_cluster` ──> `ReplicatedBlobs`, `floor_of_all`, `build_replica_repair`
+    maintenance   `connect_cluster` ──> `ReplicatedBlobs`, `cluster_watermark`,
+                                        `build_replica_repair`
 """
 
 from __future__ import annotations
@@ -13,11 +14,11 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rucket.cluster.blobs.missing_replicas import AbsentCopies
+from rucket.cluster.blobs.missing_replicas import MissingReplicas
 from rucket.cluster.blobs.replica_repair import RepairPorts, ReplicaRepairer
-from rucket.cluster.blobs.surplus_replicas import ExcessCopyPorts, ExcessCopyRemover
+from rucket.cluster.blobs.surplus_replicas import SurplusReplicaPorts, SurplusReplicaRemover
 from rucket.cluster.fitting import FitOfBlobs
-from rucket.cluster.gc_watermark import floor_of_member
+from rucket.cluster.gc_watermark import node_watermark
 from rucket.cluster.log.history_reader import read_for_others
 from rucket.cluster.members import Members
 from rucket.config.cluster import copies_address
@@ -31,9 +32,9 @@ from rucket.jobs.compaction import Compaction, PacedCompaction, named_blobs
 from rucket.model.bind_address import parse_bind_address
 from rucket.net.http_client import IDLE_S_MAX, HttpClient
 from rucket.net.member_identity import server_name
-from rucket.net.replica_client import ANSWER_S, CopiesClient
+from rucket.net.replica_client import ANSWER_S, ReplicaClient
 from rucket.observe.repair_metrics import RepairMetrics
-from rucket.ports.copies import Room
+from rucket.ports.copies import DiskUsage
 from rucket.ports.jobs import JobName
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock
@@ -41,7 +42,7 @@ from rucket.runtime.system_threads import SystemThreads
 from rucket.service.peer_deletions import permit_peer_deletion
 from rucket.store.index.sqlite_index import SqliteIndexReader
 from rucket.store.log_cursors import LogCursors
-from rucket.wire.internode.replica_server import CopiesApp
+from rucket.wire.internode.replica_server import ReplicaApp
 
 if TYPE_CHECKING:
     import ssl
@@ -58,11 +59,11 @@ if TYPE_CHECKING:
     from rucket.net.http.server import HttpServer
     from rucket.net.member_identity import MemberIdentity
     from rucket.ports.asgi import Application
-    from rucket.ports.copies import CopyStore
+    from rucket.ports.copies import ReplicaStore
     from rucket.ports.devices import DeviceView
     from rucket.ports.index import IndexReader
-    from rucket.service.gateway import Gateway
-    from rucket.store.lease_files import LeaseFiles
+    from rucket.service.gateway import ServiceContext
+    from rucket.store.lease_files import WatermarkFiles
 
 _THREAD_COUNT: Final = 8
 _SEND_TIMEOUT_S: Final = 30.0
@@ -86,13 +87,13 @@ class ClusterParts:
         """Updates the node list and the placement rules. Does not block."""
         self.members.is_moving = known.is_moving
         for unused in self.members.update(known.nodes, known.policy):
-            assert isinstance(unused, CopiesClient), "it was made here"
+            assert isinstance(unused, ReplicaClient), "it was made here"
             SystemThreads().start(unused.close, f"close-{unused.name}")
 
     def close(self) -> None:
         """Closes the connections to all peers."""
         for member in self.members.update(()):
-            assert isinstance(member, CopiesClient), "it was made here"
+            assert isinstance(member, ReplicaClient), "it was made here"
             member.close()
 
 
@@ -104,11 +105,11 @@ def connect_cluster(settings: ClusterSettings, index: IndexReader | None) -> Clu
         return None
     identity = identity_of(settings, SystemClock())
 
-    def connect(node: ClusterNode) -> CopiesClient:
+    def connect(node: ClusterNode) -> ReplicaClient:
         address = copies_address(parse_bind_address(node.address))
         url, clock = f"https://{address}", SystemClock()
         client = HttpClient(url, ANSWER_S, identity.client, server_name(node.name), clock)
-        return CopiesClient(node.name, client, clock)
+        return ReplicaClient(node.name, client, clock)
 
     members = Members(settings.node_id, connect, settings.placement, SystemClock())
     cluster = ClusterParts(settings, identity, members)
@@ -118,7 +119,7 @@ def connect_cluster(settings: ClusterSettings, index: IndexReader | None) -> Clu
 
 
 @dataclass(frozen=True, slots=True)
-class CopiesService:
+class ReplicaService:
     """The server through which a gateway process handles replica requests from peers."""
 
     server: HttpServer
@@ -134,12 +135,12 @@ class CopiesService:
 
 async def serve_copies(
     settings: Settings,
-    own: CopyStore,
-    leases: LeaseFiles,
+    own: ReplicaStore,
+    leases: WatermarkFiles,
     tls: ssl.SSLContext,
     tracing: RequestTracing | None,
-    gateway: Gateway,
-) -> CopiesService:
+    gateway: ServiceContext,
+) -> ReplicaService:
     """Starts serving replica requests from peers. All gateway processes share the port.
 
     Args:
@@ -153,8 +154,8 @@ async def serve_copies(
     # A dedicated pool avoids deadlock, because request threads on different nodes wait for each
     # other's replica servers.
     tasks = AsyncioTasks(_THREAD_COUNT)
-    floor_hlc = floor_of_member(index, leases.lowest_floor_hlc, SystemThreads())
-    application: Application = CopiesApp(
+    floor_hlc = node_watermark(index, leases.lowest_floor_hlc, SystemThreads())
+    application: Application = ReplicaApp(
         own,
         tasks,
         floor_hlc,
@@ -174,14 +175,14 @@ async def serve_copies(
         idle_s=4 * IDLE_S_MAX,
         send_timeout_s=_SEND_TIMEOUT_S,
     )
-    return CopiesService(server, tasks, index)
+    return ReplicaService(server, tasks, index)
 
 
-def room_of(devices: Callable[[], Sequence[DeviceView]]) -> Room:
+def room_of(devices: Callable[[], Sequence[DeviceView]]) -> DiskUsage:
     """Returns the combined used and total capacity of all devices. Blocks."""
     seen = devices()
     used_bytes = sum(each.used_bytes for each in seen)
-    return Room(used_bytes, used_bytes + sum(each.free_bytes for each in seen))
+    return DiskUsage(used_bytes, used_bytes + sum(each.free_bytes for each in seen))
 
 
 @dataclass(frozen=True, slots=True)
@@ -190,20 +191,20 @@ class ReplicaParts:
 
     repairer: ReplicaRepairer
     compaction: PacedCompaction
-    excess: ExcessCopyRemover
+    excess: SurplusReplicaRemover
     metrics: RepairMetrics
 
 
 def build_replica_repair(
     settings: Settings,
-    own: CopyStore,
+    own: ReplicaStore,
     members: Members,
     tasks: AsyncioTasks,
     throttle: Throttle,
     is_current: Callable[[], bool],
     resources: JobResources,
 ) -> ReplicaParts:
-    """Builds the replica repair job. See `ExcessCopyPorts` for `is_current`."""
+    """Builds the replica repair job. See `SurplusReplicaPorts` for `is_current`."""
     directory, index = resources.directory, resources.open_index()
     metrics = RepairMetrics(
         tell=repair_work_file(directory).write,
@@ -220,8 +221,8 @@ def build_replica_repair(
         clock=SystemClock(),
         is_current=is_current,
     )
-    excess = ExcessCopyRemover(
-        ExcessCopyPorts(
+    excess = SurplusReplicaRemover(
+        SurplusReplicaPorts(
             own=own,
             members=members,
             is_named=lambda blob_id: any(True for _ in named_blobs(index, blob_id)),
@@ -238,7 +239,7 @@ def build_replica_repair(
 
 
 def build_absent_count(
-    own: CopyStore,
+    own: ReplicaStore,
     members: Members,
     tasks: AsyncioTasks,
     metrics: RepairMetrics,
@@ -249,6 +250,6 @@ def build_absent_count(
     """
     is_rewritten = FitOfBlobs(own, members).is_too_wide
     blobs = partial(named_blobs, resources.open_index())
-    count = AbsentCopies(members, blobs, is_rewritten, metrics, SystemClock())
+    count = MissingReplicas(members, blobs, is_rewritten, metrics, SystemClock())
     counting = PacedCompaction(tasks, [count], _COUNTING_BYTES_PER_S, _KEEPING_REST_S)
     return counting.job(JobName.ABSENT_REPLICAS)

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from rucket.cluster.consensus.engine import prepare
-from rucket.cluster.log.replicated_log import MemberPorts, ReplicatedLog
-from rucket.cluster.log.snapshot_install import SeedPlaces
+from rucket.cluster.log.replicated_log import ReplicatedLog, ReplicatedLogPorts
+from rucket.cluster.log.snapshot_install import SnapshotPaths
 from rucket.model.bind_address import parse_bind_address
 from rucket.net.member_identity import MemberIdentity, derive_key
 from rucket.net.member_sockets import Address, MemberSockets
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Tasks
     from rucket.store.read_lease import ReadLease
 
-WHEN_TOLD = SyncStrategy(SyncMode.NEVER)
+SYNC_ON_REQUEST = SyncStrategy(SyncMode.NEVER)
 """A cluster node syncs its WAL only on request, because the Raft log already holds the commands."""
 
 
@@ -74,7 +74,7 @@ def shared_sealing_key(cluster: ClusterSettings) -> bytes | None:
 
 
 @dataclass(frozen=True, slots=True)
-class MemberLog:
+class ReplicatedLogParts:
     """The replicated log and the state needed to open it.
 
     Attributes:
@@ -87,7 +87,7 @@ class MemberLog:
     newest_versions: Mapping[str, int]
     log: ReplicatedLog
     addresses: dict[str, Address]
-    places: SeedPlaces
+    places: SnapshotPaths
 
     def update(self, cluster: KnownCluster) -> None:
         """Updates the node list of the running log."""
@@ -116,24 +116,24 @@ def build_member_log(
     clock: Clock,
     random: Random,
     lease: ReadLease,
-) -> MemberLog:
-    """Builds the replicated log without opening it. `commands` must use the `WHEN_TOLD`
+) -> ReplicatedLogParts:
+    """Builds the replicated log without opening it. `commands` must use the `SYNC_ON_REQUEST`
     strategy.
     """
     prepare(clock.monotonic_s, lambda: random.uniform(0, 1))
     addresses = addresses_of(cluster)
     sockets = connect_members(cluster, addresses, clock, directory)
-    places = SeedPlaces(directory.seed, directory.checkpoints, directory.log)
+    places = SnapshotPaths(directory.seed, directory.checkpoints, directory.log)
 
     def make_journal() -> Wal:
         return Wal(disk, directory.journal, tasks, clock, random)
 
-    ports = MemberPorts(
+    ports = ReplicatedLogPorts(
         disk, places, commands, directory.journal, make_journal, sockets, tasks, clock, random
     )
     log = ReplicatedLog(cluster.node_id, cluster.members, ports, lease=lease)
     levels, newest = sockets.feature_levels, sockets.newest_versions
-    return MemberLog(levels, newest, log, addresses, places)
+    return ReplicatedLogParts(levels, newest, log, addresses, places)
 
 
 def _address(text: str) -> Address:

@@ -18,13 +18,13 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from rucket.config.settings import Settings
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 _THREAD_COUNT: Final = 10
 
 
 @asynccontextmanager
-async def access_store(settings: Settings) -> AsyncIterator[tuple[Settings, Gateway]]:
+async def access_store(settings: Settings) -> AsyncIterator[tuple[Settings, ServiceContext]]:
     """Connects to the server on the configured data directory. Yields the server's effective
     settings and a gateway to its store.
 

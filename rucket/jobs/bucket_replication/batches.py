@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.jobs.bucket_replication.looking import Comparison, missing_before
 from rucket.jobs.bucket_replication.sending import run_all
 from rucket.model.errors import CorruptionError
-from rucket.service.bucket_replication.notes import Look, send_aside
+from rucket.service.bucket_replication.notes import Look, defer_key
 from rucket.service.bucket_replication.rules import is_replica, rules_of
 from rucket.service.bucket_replication.targets import (
     ReplicaRefusedError,
@@ -62,7 +62,7 @@ async def send_logged(sender: Sender, change: LoggedChange) -> list[StreamNote] 
             changed=changed,
             sent_until_hlc=sent_until_hlc,
         )
-        return [send_aside(bucket.bucket_id, look)]
+        return [defer_key(bucket.bucket_id, look)]
     if changed:
         return await sender.refresh(bucket, change.key, metadata, places, changed)
     notes: list[StreamNote] = []

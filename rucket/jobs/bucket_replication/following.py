@@ -21,7 +21,7 @@ from rucket.jobs.bucket_replication.batches import Batch
 from rucket.jobs.bucket_replication.logged_changes import (
     ChangedRules,
     LoggedChange,
-    Noted,
+    PositionNote,
     logged_change,
 )
 from rucket.jobs.bucket_replication.looking import look_on
@@ -33,12 +33,12 @@ from rucket.ports.jobs import JobName
 from rucket.service.bucket_replication.notes import (
     STREAM_PREFIX,
     Look,
-    aside_prefix,
-    asides_of,
+    comparisons_of,
+    deferred_keys_of,
+    deferred_prefix,
     failures_prefix,
-    looks_of,
     looks_prefix,
-    new_look,
+    new_comparison,
     stream_name,
 )
 from rucket.service.bucket_replication.rules import rules_of
@@ -56,9 +56,9 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
     from rucket.observe.replication_metrics import TargetMetrics
     from rucket.ports.index import Snapshot
-    from rucket.ports.log import LogEntry, LogOfNode
+    from rucket.ports.log import LogEntry, LogReader
     from rucket.ports.tasks import Tasks
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 BATCH_CHANGES_MAX: Final = 64
 """Maximum number of changes that are resent after a crash that occurs before progress is
@@ -96,7 +96,7 @@ def replication_job(part: str, work: Callable[[], Awaitable[int]], observer: Tar
         name=JobName.BUCKET_REPLICATION,
         part=part,
         step=while_found(_POLL_INTERVAL_S, replicate),
-        is_leaders=True,
+        leader_only=True,
         retry_s=_RETRY_S_MIN,
         retry_s_max=_RETRY_S_MAX,
     )
@@ -113,7 +113,7 @@ class Follower:
         name, told_lag_at_s: See `WatchedStream`.
     """
 
-    def __init__(self, sender: Sender, log: LogOfNode, tasks: Tasks) -> None:
+    def __init__(self, sender: Sender, log: LogReader, tasks: Tasks) -> None:
         self._sender = sender
         self._gateway = sender.gateway
         self.name = stream_name(sender.name)
@@ -172,7 +172,7 @@ class Follower:
 
     def _keys_aside(self) -> set[KeyName]:
         with self._gateway.index.snapshot() as snapshot:
-            notes = asides_of(snapshot, self._sender.name, aside_prefix(), _ASIDES_MAX)
+            notes = deferred_keys_of(snapshot, self._sender.name, deferred_prefix(), _ASIDES_MAX)
         return {(bucket_id, look.after) for _, bucket_id, look in notes}
 
     async def _begin(self, applied: StreamPosition) -> int:
@@ -240,7 +240,7 @@ class Follower:
             entry = self._entries.popleft()
             self._batch_end = StreamPosition(entry.sequence_number, entry.hlc)
             found = logged_change(entry)
-            self._has_news = self._has_news or not isinstance(found, Noted)
+            self._has_news = self._has_news or not isinstance(found, PositionNote)
             if isinstance(found, LoggedChange):
                 if found.bucket_id in self._replicated:
                     changes.append(found)
@@ -265,7 +265,7 @@ class Follower:
         """Skips to the current log position and schedules comparisons for all earlier versions."""
         since_hlc = self._done.hlc
         notes = [
-            new_look(
+            new_comparison(
                 bucket.bucket_id,
                 Look(
                     bucket.name,
@@ -300,7 +300,7 @@ class Follower:
         """Removes the stream notes of a bucket, unless the bucket has rules again."""
         number = changed.bucket_id
         assert number is not None, "it had rules"
-        for prefix in (failures_prefix(number), looks_prefix(number), aside_prefix(number)):
+        for prefix in (failures_prefix(number), looks_prefix(number), deferred_prefix(number)):
             while True:
                 with self._gateway.index.snapshot() as snapshot:
                     bucket = find_bucket(snapshot, changed.bucket)
@@ -359,8 +359,8 @@ class Follower:
         """See `WatchedStream.noted_since_hlc`. Covers deferred keys and pending comparisons."""
         if position is None:
             return 0
-        asides = asides_of(snapshot, self._sender.name, aside_prefix(), _NOTES_DATED_MAX)
-        looks = looks_of(snapshot, self._sender.name)
+        asides = deferred_keys_of(snapshot, self._sender.name, deferred_prefix(), _NOTES_DATED_MAX)
+        looks = comparisons_of(snapshot, self._sender.name)
         notes = [*asides, *(each for each in looks if not each[2].is_of_failures)]
         return min((look.since_hlc or look.until_hlc for _, _, look in notes), default=0)
 
@@ -369,12 +369,12 @@ class Follower:
         return self._sender.name or "this server"
 
 
-async def buckets_with_rules(gateway: Gateway) -> list[BucketInfo]:
+async def buckets_with_rules(gateway: ServiceContext) -> list[BucketInfo]:
     """Returns the buckets that have replication rules for any target."""
     return [each async for each in every_bucket(gateway) if rules_of(each) is not None]
 
 
-def unknown_targets_job(gateway: Gateway) -> Job:
+def unknown_targets_job(gateway: ServiceContext) -> Job:
     """Returns a job that warns about targets that appear in rules but not in the settings.
 
     The job also ends the streams of such targets, so that the log is not retained for them.
@@ -394,13 +394,13 @@ def unknown_targets_job(gateway: Gateway) -> Job:
     return Job(
         name=JobName.REPLICATION_TARGETS,
         step=every(_UNKNOWN_TARGETS_INTERVAL_S, warn),
-        is_leaders=True,
+        leader_only=True,
         retry_s=_UNKNOWN_TARGETS_INTERVAL_S,
         leader_look_s=_UNKNOWN_TARGETS_INTERVAL_S,
     )
 
 
-async def end_unknown_streams(gateway: Gateway) -> list[tuple[str, str]]:
+async def end_unknown_streams(gateway: ServiceContext) -> list[tuple[str, str]]:
     """Ends the streams of targets that are not configured.
 
     If such a target is configured again, all versions are compared.

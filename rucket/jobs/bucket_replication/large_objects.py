@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.jobs.bucket_replication.looking import Comparison, Missing
-from rucket.service.bucket_replication.notes import aside_prefix, asides_of, stream_name
+from rucket.jobs.bucket_replication.looking import Comparison, MissingVersions
+from rucket.service.bucket_replication.notes import deferred_keys_of, deferred_prefix, stream_name
 from rucket.service.bucket_replication.rules import rules_of
 from rucket.state.commands import StreamNote
 from rucket.state.rows import find_bucket
@@ -39,7 +39,7 @@ class LargeObjects:
         """
         sender = self._sender
         with sender.gateway.index.snapshot() as snapshot:
-            notes = asides_of(snapshot, sender.name, aside_prefix(), _NOTES_MAX)
+            notes = deferred_keys_of(snapshot, sender.name, deferred_prefix(), _NOTES_MAX)
         names = {(bucket_id, look.after): look for _, bucket_id, look in notes}
         for name, look in names.items():
             if name not in self._under_way and name not in sender.lanes.following:
@@ -54,11 +54,11 @@ class LargeObjects:
 
     async def _send(self, name: KeyName, look: Look) -> None:
         sender, (bucket_id, key) = self._sender, name
-        prefix = aside_prefix(bucket_id, key)
+        prefix = deferred_prefix(bucket_id, key)
         with sender.gateway.index.snapshot() as snapshot:
             bucket = find_bucket(snapshot, look.bucket)
             position = stream_position(snapshot, stream_name(sender.name))
-            asked = asides_of(snapshot, sender.name, prefix, _NOTES_MAX)
+            asked = deferred_keys_of(snapshot, sender.name, prefix, _NOTES_MAX)
         rules = None if bucket is None or bucket.bucket_id != bucket_id else rules_of(bucket)
         notes: list[StreamNote] = []
         if asked and bucket is not None and rules is not None and position is not None:
@@ -67,12 +67,12 @@ class LargeObjects:
             for _, _, each in asked:
                 changed[each.until_hlc] = changed.get(each.until_hlc, ()) + each.changed
             sent_until_hlc = min(each.sent_until_hlc for _, _, each in asked)
-            missing = Missing(sent_until_hlc, refreshes=refreshes, changed=changed)
+            missing = MissingVersions(sent_until_hlc, refreshes=refreshes, changed=changed)
             comparison = Comparison(sender, bucket, key, rules, missing)
             until_hlc = max(position.hlc, *(each.until_hlc for _, _, each in asked))
             notes = await comparison.run(until_hlc)
         notes += [StreamNote(note_key, None) for note_key, _, _ in asked]
         await sender.note(None, notes)
         with sender.gateway.index.snapshot() as snapshot:
-            if not asides_of(snapshot, sender.name, prefix, 1):
+            if not deferred_keys_of(snapshot, sender.name, prefix, 1):
                 sender.lanes.aside.discard(name)

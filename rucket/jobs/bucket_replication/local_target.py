@@ -35,8 +35,8 @@ from rucket.service.authorization.decision import (
 from rucket.service.authorization.requester import Requester
 from rucket.service.bucket_replication.targets import (
     ReplicaRefusedError,
-    ReplicaThere,
     TargetAwayError,
+    TargetVersion,
 )
 from rucket.service.commits import committed_or_conflicted, new_commit_id
 from rucket.service.identity.users import account_id_of
@@ -65,7 +65,7 @@ if TYPE_CHECKING:
     from rucket.model.replication import Place, ReplicationRule
     from rucket.ports.index import Snapshot
     from rucket.service.bucket_replication.targets import SourceVersion
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 _ATTEMPTS_MAX = 5
 
@@ -73,7 +73,7 @@ _ATTEMPTS_MAX = 5
 class LocalTarget:
     """The `ReplicaTarget` for buckets of this server."""
 
-    def __init__(self, gateway: Gateway) -> None:
+    def __init__(self, gateway: ServiceContext) -> None:
         self._gateway = gateway
 
     async def put_version(self, source: SourceVersion, place: Place, rule: ReplicationRule) -> None:
@@ -204,13 +204,13 @@ class LocalTarget:
         origin = None if newest is None else newest[0].replication_status
         return next((source for source in sources if _origin(source) == origin), None)
 
-    async def list_versions(self, place: Place, key: str) -> Sequence[ReplicaThere]:
+    async def list_versions(self, place: Place, key: str) -> Sequence[TargetVersion]:
         """See `ReplicaTarget.list_versions`."""
         with _told():
             with self._gateway.index.snapshot() as snapshot:
                 bucket_id = existing_bucket(snapshot, place.bucket).bucket_id
             return [
-                ReplicaThere(version.etag, version_id_of(version), version.is_delete_marker)
+                TargetVersion(version.etag, version_id_of(version), version.is_delete_marker)
                 for version in await key_versions(self._gateway, bucket_id, key)
             ]
 
@@ -236,7 +236,7 @@ def _told() -> Iterator[None]:
 
 
 def _bucket_there(
-    gateway: Gateway, snapshot: Snapshot, source: SourceVersion, place: Place, action: str
+    gateway: ServiceContext, snapshot: Snapshot, source: SourceVersion, place: Place, action: str
 ) -> BucketInfo:
     """Returns the destination bucket, after authorizing the source bucket's owner for `action`."""
     owner_id = source.bucket.owner_id
@@ -265,7 +265,7 @@ def _belong_together(source: SourceVersion, there: BucketInfo, version: ObjectMe
     return replica[1].replication_status == status
 
 
-def _may_loosen_locks(gateway: Gateway, source: SourceVersion, there: BucketInfo) -> bool:
+def _may_loosen_locks(gateway: ServiceContext, source: SourceVersion, there: BucketInfo) -> bool:
     """Returns whether the source bucket's owner may bypass governance retention at the
     destination.
     """

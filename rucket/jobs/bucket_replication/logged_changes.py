@@ -58,11 +58,11 @@ class ChangedRules(NamedTuple):
     bucket_id: int | None
 
 
-class Noted(NamedTuple):
+class PositionNote(NamedTuple):
     """A command that only records a stream position."""
 
 
-def logged_change(entry: LogEntry) -> LoggedChange | ChangedRules | Noted | None:
+def logged_change(entry: LogEntry) -> LoggedChange | ChangedRules | PositionNote | None:
     """Returns the change that an entry describes, or None if the entry is irrelevant.
 
     Raises:
@@ -71,7 +71,7 @@ def logged_change(entry: LogEntry) -> LoggedChange | ChangedRules | Noted | None
     """
     command = decode_command(entry.payload)
     if is_about_streams(command):
-        return Noted()
+        return PositionNote()
     if is_unreplicated_id(command.commit_id):
         return None
     place, made = (entry.sequence_number, entry.hlc), VersionName(entry.hlc, command.commit_id)

@@ -22,11 +22,11 @@ import msgspec
 from rucket.jobs.bucket_replication.sending import key_versions, run_all
 from rucket.service.bucket_replication.notes import (
     LOOK,
+    comparisons_of,
+    defer_key,
     failures_of,
     failures_prefix,
     key_prefix,
-    looks_of,
-    send_aside,
 )
 from rucket.service.bucket_replication.rules import rules_of
 from rucket.service.bucket_replication.targets import (
@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     from rucket.model.replication import Place, ReplicationRule
     from rucket.service.bucket_replication.notes import Look
     from rucket.service.bucket_replication.rules import BucketRules
-    from rucket.service.bucket_replication.targets import ReplicaThere
+    from rucket.service.bucket_replication.targets import TargetVersion
 
 _VERSIONS_AT_ONCE = 100
 _FAILURES_AT_ONCE = 100
@@ -70,7 +70,7 @@ async def look_on(sender: Sender, until_hlc: int) -> list[StreamNote]:
             sent.
     """
     with sender.gateway.index.snapshot() as snapshot:
-        looks = looks_of(snapshot, sender.name)
+        looks = comparisons_of(snapshot, sender.name)
         if not looks:
             return []
         note_key, bucket_id, look = looks[0]
@@ -89,9 +89,9 @@ async def look_on(sender: Sender, until_hlc: int) -> list[StreamNote]:
             aside = msgspec.structs.replace(
                 look, after=key, until_hlc=until_hlc, is_of_failures=False, since_hlc=since_hlc
             )
-            notes.append(send_aside(bucket_id, aside))
+            notes.append(defer_key(bucket_id, aside))
             return
-        missing = Missing(look.sent_until_hlc, refreshes=look.refreshes)
+        missing = MissingVersions(look.sent_until_hlc, refreshes=look.refreshes)
         comparison = Comparison(sender, bucket, key, rules, missing)
         notes.extend(await comparison.run(until_hlc))
 
@@ -125,7 +125,7 @@ def _keys_with_failures(
     return keys, keys[-1] if len(failures) == _FAILURES_AT_ONCE else None
 
 
-class Missing(NamedTuple):
+class MissingVersions(NamedTuple):
     """Describes which versions of a key may be missing at the target.
 
     Attributes:
@@ -141,7 +141,7 @@ class Missing(NamedTuple):
     is_followed: bool = False
 
 
-def missing_before(sender: Sender, bucket_id: int, key: str) -> Missing | None:
+def missing_before(sender: Sender, bucket_id: int, key: str) -> MissingVersions | None:
     """Returns which earlier versions may be missing for a key that has a new version in the log.
 
     The result is None if no version is missing. Missing versions must be sent first, because a
@@ -150,15 +150,15 @@ def missing_before(sender: Sender, bucket_id: int, key: str) -> Missing | None:
     with sender.gateway.index.snapshot() as snapshot:
         looks = [
             look
-            for _, _, look in looks_of(snapshot, sender.name, bucket_id)
+            for _, _, look in comparisons_of(snapshot, sender.name, bucket_id)
             if key > look.after and not look.is_of_failures
         ]
         prefix = key_prefix(bucket_id, key)
         failures = failures_of(snapshot, sender.name, prefix, b"", _FAILURES_TOGETHER_MAX + 1)
     if looks:
-        return Missing(min(look.sent_until_hlc for look in looks), is_followed=True)
+        return MissingVersions(min(look.sent_until_hlc for look in looks), is_followed=True)
     if 0 < len(failures) <= _FAILURES_TOGETHER_MAX:
-        return Missing(sys.maxsize, is_followed=True)
+        return MissingVersions(sys.maxsize, is_followed=True)
     return None
 
 
@@ -166,7 +166,12 @@ class Comparison:
     """Compares the local versions of a key with the versions at the target."""
 
     def __init__(
-        self, sender: Sender, bucket: BucketInfo, key: str, rules: BucketRules, missing: Missing
+        self,
+        sender: Sender,
+        bucket: BucketInfo,
+        key: str,
+        rules: BucketRules,
+        missing: MissingVersions,
     ) -> None:
         self._sender = sender
         self._bucket = bucket
@@ -261,7 +266,7 @@ class Comparison:
 
 
 def _is_covered(
-    there: Sequence[ReplicaThere], versions: Sequence[tuple[ObjectMetadata, ReplicationRule]]
+    there: Sequence[TargetVersion], versions: Sequence[tuple[ObjectMetadata, ReplicationRule]]
 ) -> bool:
     """Returns whether an older version is the newest at the target, as after an interruption."""
     older = {metadata.etag for metadata, _ in versions[:-1] if not metadata.is_delete_marker}

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from rucket.observe.replication_metrics import TargetMetrics
     from rucket.ports.index import Snapshot
     from rucket.service.bucket_replication.targets import ReplicaTarget
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 KeyName = tuple[int, str]
 """A bucket ID and an object key."""
@@ -92,7 +92,7 @@ class Sender:
         lanes: Tracks the deferred keys.
     """
 
-    gateway: Gateway
+    gateway: ServiceContext
     name: str
     target: ReplicaTarget
     observer: TargetMetrics
@@ -190,7 +190,7 @@ class Sender:
         return StreamNote(name.encode(), FAILURE.encode(failure))
 
 
-async def key_versions(gateway: Gateway, bucket_id: int, key: str) -> list[ObjectMetadata]:
+async def key_versions(gateway: ServiceContext, bucket_id: int, key: str) -> list[ObjectMetadata]:
     """Returns the versions and delete markers of a key, newest first."""
     found: list[ObjectMetadata] = []
     query = VersionQuery(bucket_id, prefix=key)

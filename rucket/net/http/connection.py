@@ -26,7 +26,7 @@ from rucket.net.http.request_body import (
     NoIncomingBody,
     SizedBody,
 )
-from rucket.net.http.request_head import RefusedHeadError, RequestHead, parse_request_head
+from rucket.net.http.request_head import MalformedRequestError, RequestHead, parse_request_head
 from rucket.net.http.response_head import CLOSE, CONTINUE, KEEP_ALIVE, render_response_head
 from rucket.ports.asgi import CIPHER_SUITE, IS_ONE_TOO_MANY, TLS_VERSION, ClientGoneError
 
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rucket.net.http.limits import HttpLimits
-    from rucket.net.http.request_body import BufferRoom
+    from rucket.net.http.request_body import BufferBudget
     from rucket.net.http.response_head import DateHeader
     from rucket.ports.asgi import Application, HeaderPairs, Message, Scope
 
@@ -64,9 +64,9 @@ class ConnectionOwner(Protocol):
     """The server that owns connections. It holds their shared state and tracks their lifetime."""
 
     application: Application
-    render_refusal: Callable[[RefusedHeadError], tuple[HeaderPairs, bytes]]
+    render_refusal: Callable[[MalformedRequestError], tuple[HeaderPairs, bytes]]
     limits: HttpLimits
-    buffer_room: BufferRoom
+    buffer_room: BufferBudget
     date: DateHeader
 
     def opened(self, connection: Connection) -> bool:
@@ -102,7 +102,7 @@ class Connection(asyncio.BufferedProtocol):
 
     def __init__(self, owner: ConnectionOwner) -> None:
         self._owner = owner
-        self.refusal: RefusedHeadError | None = None
+        self.refusal: MalformedRequestError | None = None
         self._loop = asyncio.get_running_loop()
         self._transport: asyncio.Transport
         self._task: asyncio.Task[None]
@@ -248,7 +248,7 @@ class Connection(asyncio.BufferedProtocol):
                 if data is None:
                     break
                 await self._answer(parse_request_head(data))
-        except RefusedHeadError as error:
+        except MalformedRequestError as error:
             self._refuse(error)
         except Exception as error:
             has_left = isinstance(error, ClientGoneError)
@@ -290,17 +290,19 @@ class Connection(asyncio.BufferedProtocol):
         end = pending.find(_HEAD_END, max(0, self._searched_bytes - len(_HEAD_END)))
         size_bytes = len(pending) if end < 0 else end + len(_HEAD_END)
         if size_bytes > self._owner.limits.head_size_bytes_max:
-            raise RefusedHeadError(
+            raise MalformedRequestError(
                 HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE, "The request headers are too large."
             )
         if end < 0:
             if pending[0] == TLS_HANDSHAKE:
                 self._owner.misunderstood(_TLS_TO_HTTP, self._client[0] if self._client else "")
-                raise RefusedHeadError(HTTPStatus.BAD_REQUEST, _TLS_TO_HTTP)
+                raise MalformedRequestError(HTTPStatus.BAD_REQUEST, _TLS_TO_HTTP)
             if not _BLANK < pending[0] < _DELETE and pending != b"\r":
-                raise RefusedHeadError(HTTPStatus.BAD_REQUEST, "The request is not valid HTTP.")
+                raise MalformedRequestError(
+                    HTTPStatus.BAD_REQUEST, "The request is not valid HTTP."
+                )
             if pending.find(b"\n\n", max(0, self._searched_bytes - 1)) >= 0:
-                raise RefusedHeadError(
+                raise MalformedRequestError(
                     HTTPStatus.BAD_REQUEST, "Request header lines must end in CR LF."
                 )
             self._searched_bytes = size_bytes
@@ -421,7 +423,7 @@ class Connection(asyncio.BufferedProtocol):
         elif body:
             self._transport.write(body)
         if not self._is_writable:
-            await self._wait_for_room()
+            await self._wait_for_space()
 
     def _response_head(self, response: _Response) -> bytes:
         assert self._head is not None
@@ -437,7 +439,7 @@ class Connection(asyncio.BufferedProtocol):
         response.is_head_sent = True
         return render_response_head(response.status, headers, self._owner.date.line)
 
-    async def _wait_for_room(self) -> None:
+    async def _wait_for_space(self) -> None:
         self._output = self._loop.create_future()
         self._unsent_bytes, self._stalled_since_s = -1, self._loop.time()
         try:
@@ -449,7 +451,7 @@ class Connection(asyncio.BufferedProtocol):
 
     # --- closing
 
-    def _refuse(self, error: RefusedHeadError) -> None:
+    def _refuse(self, error: MalformedRequestError) -> None:
         """Sends an error response for a malformed request and closes the connection."""
         headers, body = self._owner.render_refusal(error)
         headers += [(b"content-length", b"%d" % len(body)), CLOSE]

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.net.acceptor import Acceptor, first_bytes, for_transport
 from rucket.net.http.connection import LINGER_S, Connection
 from rucket.net.http.proxied_client import read_opening
-from rucket.net.http.request_head import RefusedHeadError
+from rucket.net.http.request_head import MalformedRequestError
 
 if TYPE_CHECKING:
     import socket
@@ -93,7 +93,7 @@ class HandshakeListener:
                 taken = await self._take_header(connection, client) if self._proxies else b""
                 awaits_tls = self.context is not None and connection.refusal is None
                 if awaits_tls and (taken or (await first_bytes(client, 1)).isalpha()):
-                    connection.refusal = RefusedHeadError(HTTPStatus.BAD_REQUEST, _HTTP_TO_TLS)
+                    connection.refusal = MalformedRequestError(HTTPStatus.BAD_REQUEST, _HTTP_TO_TLS)
             if connection.refusal is not None:
                 self._owner.misunderstood(connection.refusal.reason, client.getpeername()[0])
             if self.context is None or connection.refusal is not None:
@@ -120,7 +120,7 @@ class HandshakeListener:
         """Passes any PROXY header to the connection. Returns other bytes that were consumed."""
         try:
             opening = await read_opening(client, self._proxies)
-        except RefusedHeadError as refusal:
+        except MalformedRequestError as refusal:
             connection.refusal = refusal
             return b""
         connection.begin_with(opening.client, opening.taken)

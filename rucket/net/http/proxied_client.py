@@ -19,7 +19,7 @@ from rucket.net.http.proxy_header import (
     MalformedProxyHeaderError,
     parse_proxy_header,
 )
-from rucket.net.http.request_head import RefusedHeadError
+from rucket.net.http.request_head import MalformedRequestError
 
 if TYPE_CHECKING:
     import socket
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True, slots=True)
-class Opening:
+class ProxyHeaderResult:
     """The result of checking the start of a connection for a PROXY header.
 
     Attributes:
@@ -42,11 +42,11 @@ class Opening:
     taken: bytes = b""
 
 
-async def read_opening(peer: socket.socket, proxies: Sequence[Network]) -> Opening:
+async def read_opening(peer: socket.socket, proxies: Sequence[Network]) -> ProxyHeaderResult:
     """Waits, without a timeout, until it is clear whether the connection starts with a header.
 
     Raises:
-        RefusedHeadError: the header is malformed, or the sender is not in `proxies`.
+        MalformedRequestError: the header is malformed, or the sender is not in `proxies`.
         OSError: the connection failed.
     """
     taken = b""
@@ -54,7 +54,7 @@ async def read_opening(peer: socket.socket, proxies: Sequence[Network]) -> Openi
         try:
             header = parse_proxy_header(taken + ahead)
         except MalformedProxyHeaderError as error:
-            raise RefusedHeadError(
+            raise MalformedRequestError(
                 HTTPStatus.BAD_REQUEST,
                 f"The PROXY header is malformed: {error}. Configure the proxy to send version 1 "
                 "or 2.",
@@ -64,15 +64,15 @@ async def read_opening(peer: socket.socket, proxies: Sequence[Network]) -> Openi
         if header is not None:
             peer.recv(header.size_bytes - len(taken))
             _require_proxy(peer.getpeername()[0], proxies)
-            return Opening(header.client)
+            return ProxyHeaderResult(header.client)
         # Consume these bytes. Otherwise, the socket would stay readable with no new data.
         taken += peer.recv(len(ahead))
-    return Opening(taken=taken)
+    return ProxyHeaderResult(taken=taken)
 
 
 def _require_proxy(host: str, proxies: Sequence[Network]) -> None:
     if not is_within(host, proxies):
-        raise RefusedHeadError(
+        raise MalformedRequestError(
             HTTPStatus.BAD_REQUEST,
             f"A PROXY header is not accepted from {host}: omit the header, or add this address "
             "to server.proxy_networks.",

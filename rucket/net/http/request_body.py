@@ -22,7 +22,7 @@ class MalformedBodyError(Exception):
     """The chunked encoding of a body is invalid."""
 
 
-class BufferRoom(Protocol):
+class BufferBudget(Protocol):
     """The memory budget for large buffers."""
 
     def acquire(self, size_bytes: int) -> bool:
@@ -111,7 +111,7 @@ class SizedBody(IncomingBody):
 
     is_followed = False
 
-    def __init__(self, size_bytes: int, room: BufferRoom) -> None:
+    def __init__(self, size_bytes: int, room: BufferBudget) -> None:
         self._left_bytes = size_bytes  # bytes not yet received
         self._room = room
         self._is_large = False

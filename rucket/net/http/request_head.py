@@ -20,7 +20,7 @@ _CONTINUE = b"100-continue"
 _NOTHING = b"0"
 
 
-class RefusedHeadError(Exception):
+class MalformedRequestError(Exception):
     """The request is rejected before it reaches the application."""
 
     def __init__(self, status: HTTPStatus, reason: str) -> None:
@@ -67,7 +67,7 @@ def parse_request_head(data: bytes) -> RequestHead:
         data: the bytes from the request line up to and including the empty line.
 
     Raises:
-        RefusedHeadError: the request is malformed or uses an unsupported feature.
+        MalformedRequestError: the request is malformed or uses an unsupported feature.
     """
     reader = _HeadReader()
     try:
@@ -76,16 +76,16 @@ def parse_request_head(data: bytes) -> RequestHead:
         pass  # servers may ignore an upgrade, so handle the request normally
     except httptools.HttpParserInvalidMethodError as error:
         if begins_as_proxy_header(data):
-            raise RefusedHeadError(
+            raise MalformedRequestError(
                 HTTPStatus.BAD_REQUEST,
                 "A PROXY header is accepted only from server.proxy_networks, and only once per "
                 "connection: omit the header, or add the proxy's address to that setting.",
             ) from error
-        raise RefusedHeadError(
+        raise MalformedRequestError(
             HTTPStatus.NOT_IMPLEMENTED, "The method of the request is not known."
         ) from error
     except httptools.HttpParserError as error:
-        raise RefusedHeadError(HTTPStatus.BAD_REQUEST, f"{error}.") from error
+        raise MalformedRequestError(HTTPStatus.BAD_REQUEST, f"{error}.") from error
     return reader.head()
 
 
@@ -114,7 +114,7 @@ class _HeadReader:
         """Validates the collected fields and returns the parsed request."""
         version = self._http_version
         if version not in _VERSIONS:
-            raise RefusedHeadError(
+            raise MalformedRequestError(
                 HTTPStatus.HTTP_VERSION_NOT_SUPPORTED,
                 "This server supports only HTTP/1.1 and HTTP/1.0.",
             )
@@ -129,7 +129,7 @@ class _HeadReader:
             elif name == b"expect":
                 awaits_continue = value.lower() == _CONTINUE and version != _HTTP_1_0
         if host_count > 1 or (host_count == 0 and version != _HTTP_1_0):
-            raise RefusedHeadError(
+            raise MalformedRequestError(
                 HTTPStatus.BAD_REQUEST, "A request must have exactly one Host header."
             )
         return RequestHead(
@@ -146,7 +146,7 @@ class _HeadReader:
 
 def _is_chunked(coding: bytes) -> bool:
     if coding.lower() != b"chunked":
-        raise RefusedHeadError(
+        raise MalformedRequestError(
             HTTPStatus.NOT_IMPLEMENTED, "Only the chunked transfer coding is supported."
         )
     return True
@@ -159,8 +159,8 @@ def _origin_form(target: bytes) -> bytes:
     try:
         url = httptools.parse_url(target)
     except httptools.HttpParserInvalidURLError as error:
-        raise RefusedHeadError(HTTPStatus.BAD_REQUEST, "The target is not a URL.") from error
+        raise MalformedRequestError(HTTPStatus.BAD_REQUEST, "The target is not a URL.") from error
     if not url.schema or not url.host:
-        raise RefusedHeadError(HTTPStatus.BAD_REQUEST, "The target is not a path.")
+        raise MalformedRequestError(HTTPStatus.BAD_REQUEST, "The target is not a path.")
     path: bytes = url.path or b"/"
     return path + b"?" + url.query if url.query else path

@@ -17,15 +17,15 @@ if TYPE_CHECKING:
 
     from rucket.model.client_address import Network
     from rucket.net.http.limits import HttpLimits
-    from rucket.net.http.request_body import BufferRoom
-    from rucket.net.http.request_head import RefusedHeadError
+    from rucket.net.http.request_body import BufferBudget
+    from rucket.net.http.request_head import MalformedRequestError
     from rucket.ports.asgi import Application, HeaderPairs
     from rucket.ports.clock import Clock
 
 LOOK_INTERVAL_S: Final = 0.1
 """The interval between timeout checks. A timeout fires at most this much late."""
 
-ACCEPTED_ON_TOP: Final = 256
+OVERFLOW_CONNECTIONS_MAX: Final = 256
 """The number of connections that are accepted above the limit, so that they can be sent an
 error.
 """
@@ -50,10 +50,10 @@ class HttpServer:
     def __init__(
         self,
         application: Application,
-        render_refusal: Callable[[RefusedHeadError], tuple[HeaderPairs, bytes]],
+        render_refusal: Callable[[MalformedRequestError], tuple[HeaderPairs, bytes]],
         limits: HttpLimits,
         clock: Clock,
-        buffer_room: BufferRoom,
+        buffer_room: BufferBudget,
     ) -> None:
         self.application = application
         self.render_refusal = render_refusal
@@ -144,7 +144,10 @@ class HttpServer:
         if connection in self._connections:
             return not self._is_stopping
         count = len(self._connections)
-        if self._is_stopping or count >= self.limits.connection_count_max + ACCEPTED_ON_TOP:
+        if (
+            self._is_stopping
+            or count >= self.limits.connection_count_max + OVERFLOW_CONNECTIONS_MAX
+        ):
             return False
         self._connections[connection] = None
         if count >= self.limits.connection_count_max:

@@ -21,7 +21,7 @@ from rucket.state.rows import BUCKET, find_statistics
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 BUCKETS_PER_PAGE: Final = 500
 KNOWS_GIFTS: Final = 3
@@ -47,7 +47,7 @@ class BucketView(msgspec.Struct, frozen=True):
     versioning: str
 
 
-def list_buckets(gateway: Gateway, after: str) -> tuple[list[BucketView], str]:
+def list_buckets(gateway: ServiceContext, after: str) -> tuple[list[BucketView], str]:
     """Returns a page of buckets by name, and the marker for the next page (empty at the end)."""
     start = after.encode() + b"\0" if after else b""
     with gateway.index.snapshot() as snapshot:
@@ -56,7 +56,7 @@ def list_buckets(gateway: Gateway, after: str) -> tuple[list[BucketView], str]:
     return found, found[-1].name if len(rows) == BUCKETS_PER_PAGE else ""
 
 
-def _view(gateway: Gateway, snapshot: Snapshot, bucket: BucketInfo) -> BucketView:
+def _view(gateway: ServiceContext, snapshot: Snapshot, bucket: BucketInfo) -> BucketView:
     statistics = find_statistics(snapshot, bucket.bucket_id) or BucketStatistics()
     return BucketView(
         bucket.name,
@@ -70,7 +70,7 @@ def _view(gateway: Gateway, snapshot: Snapshot, bucket: BucketInfo) -> BucketVie
     )
 
 
-async def give_bucket(gateway: Gateway, name: str, user_name: str) -> BucketView:
+async def give_bucket(gateway: ServiceContext, name: str, user_name: str) -> BucketView:
     """Transfers a bucket and all its objects to another user.
 
     Raises:

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
     from rucket.model.bind_address import BindAddress
     from rucket.ports.cluster import Cluster, ClusterView, RepairBacklog
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 ABSENCE_VERSION: Final = 3
 """The first cluster version that supports marking nodes out and announcing maintenance."""
@@ -116,7 +116,7 @@ class Rebalance(msgspec.Struct, frozen=True):
     counting: tuple[str, ...] = ()
 
 
-def cluster_of(gateway: Gateway) -> tuple[Cluster, RepairBacklog]:
+def cluster_of(gateway: ServiceContext) -> tuple[Cluster, RepairBacklog]:
     """Returns the gateway's cluster and repair backlog ports.
 
     Raises:
@@ -127,7 +127,7 @@ def cluster_of(gateway: Gateway) -> tuple[Cluster, RepairBacklog]:
     return gateway.cluster, gateway.repair_backlog
 
 
-async def see_cluster(gateway: Gateway) -> ClusterView:
+async def see_cluster(gateway: ServiceContext) -> ClusterView:
     """Returns this node's view of the cluster, including the reason if the node cannot serve."""
     cluster, _ = cluster_of(gateway)
     now_ms = gateway.clock.wall_ms()
@@ -149,7 +149,9 @@ async def see_cluster(gateway: Gateway) -> ClusterView:
     )
 
 
-async def _see(gateway: Gateway, cluster: Cluster, known: Mapping[str, ClusterNode]) -> ClusterView:
+async def _see(
+    gateway: ServiceContext, cluster: Cluster, known: Mapping[str, ClusterNode]
+) -> ClusterView:
     view = await cluster.view()
     own = known.get(view.node)
     if own is not None and own.state is NodeState.GONE:
@@ -165,7 +167,7 @@ async def _see(gateway: Gateway, cluster: Cluster, known: Mapping[str, ClusterNo
     return msgspec.structs.replace(view, is_ready=False, trouble=trouble)
 
 
-async def list_nodes(gateway: Gateway) -> list[NodeView]:
+async def list_nodes(gateway: ServiceContext) -> list[NodeView]:
     """Returns all nodes that have not been removed."""
     cluster, repair_backlog = cluster_of(gateway)
     view = await cluster.view()
@@ -195,7 +197,7 @@ async def list_nodes(gateway: Gateway) -> list[NodeView]:
     ]
 
 
-def see_placement(gateway: Gateway) -> PlacementView:
+def see_placement(gateway: ServiceContext) -> PlacementView:
     """Returns the agreed placement setting and the nodes that are configured differently."""
     with gateway.index.snapshot() as snapshot:
         placement = agreed_placement(snapshot)
@@ -206,13 +208,13 @@ def see_placement(gateway: Gateway) -> PlacementView:
     return PlacementView(None if agreed is None else str(agreed), differing)
 
 
-def _known(gateway: Gateway) -> dict[str, ClusterNode]:
+def _known(gateway: ServiceContext) -> dict[str, ClusterNode]:
     with gateway.index.snapshot() as snapshot:
         return {node.name: node for node in cluster_nodes(snapshot)}
 
 
 async def add_node(
-    gateway: Gateway, name: str, address: str, *, may_vote: bool, is_planned: bool
+    gateway: ServiceContext, name: str, address: str, *, may_vote: bool, is_planned: bool
 ) -> Change:
     """Adds a node to the cluster. The node may be started before or after this call.
 
@@ -259,13 +261,15 @@ def _share_a_port(place: BindAddress, node: ClusterNode) -> bool:
         return False
 
 
-def _present(gateway: Gateway) -> dict[str, ClusterNode]:
+def _present(gateway: ServiceContext) -> dict[str, ClusterNode]:
     return {
         name: node for name, node in _known(gateway).items() if node.state is not NodeState.GONE
     }
 
 
-async def remove_node(gateway: Gateway, name: str, *, is_lost: bool, is_planned: bool) -> Change:
+async def remove_node(
+    gateway: ServiceContext, name: str, *, is_lost: bool, is_planned: bool
+) -> Change:
     """Removes a node from the cluster once its data has moved to other nodes.
 
     If `is_lost` is set, the node is removed immediately and its data is abandoned.
@@ -307,14 +311,14 @@ async def remove_node(gateway: Gateway, name: str, *, is_lost: bool, is_planned:
     return Change(name, share, is_planned, name in there)
 
 
-def _departed(gateway: Gateway) -> dict[str, NodeState]:
+def _departed(gateway: ServiceContext) -> dict[str, NodeState]:
     """Returns the nodes that are leaving or have been removed."""
     nodes = _known(gateway).values()
     return {node.name: node.state for node in nodes if node.state is not NodeState.MEMBER}
 
 
 async def _require_safe_to_destroy(
-    gateway: Gateway, name: str, departed: Mapping[str, NodeState]
+    gateway: ServiceContext, name: str, departed: Mapping[str, NodeState]
 ) -> None:
     """Raises unless the node is safe to destroy.
 
@@ -330,7 +334,9 @@ async def _require_safe_to_destroy(
         )
 
 
-async def _claim_removal(gateway: Gateway, node: ClusterNode, departed: Collection[str]) -> None:
+async def _claim_removal(
+    gateway: ServiceContext, node: ClusterNode, departed: Collection[str]
+) -> None:
     """Marks a node as leaving, and confirms that no other removal began during the safety check.
 
     The Raft log orders the state changes. The later of two concurrent removals therefore sees the
@@ -351,12 +357,12 @@ async def _claim_removal(gateway: Gateway, node: ClusterNode, departed: Collecti
         )
 
 
-async def _set_state(gateway: Gateway, name: str, state: NodeState) -> None:
+async def _set_state(gateway: ServiceContext, name: str, state: NodeState) -> None:
     command = ChangeClusterNode(new_commit_id(gateway), name, state=state)
     committed(await gateway.commits.commit(command))
 
 
-async def announce_maintenance(gateway: Gateway, name: str, duration_s: float) -> int:
+async def announce_maintenance(gateway: ServiceContext, name: str, duration_s: float) -> int:
     """Starts maintenance on a node for `duration_s` seconds, or ends it if `duration_s` is 0.
 
     During maintenance, the node's replicas are not rebuilt elsewhere while the node is down.
@@ -382,7 +388,7 @@ async def announce_maintenance(gateway: Gateway, name: str, duration_s: float) -
     return until_ms
 
 
-async def see_rebalance(gateway: Gateway) -> Rebalance:
+async def see_rebalance(gateway: ServiceContext) -> Rebalance:
     """Returns the progress of the current rebalance."""
     _, repair_backlog = cluster_of(gateway)
     with gateway.index.snapshot() as snapshot:
@@ -395,7 +401,7 @@ async def see_rebalance(gateway: Gateway) -> Rebalance:
     )
 
 
-async def pause_rebalance(gateway: Gateway, *, is_paused: bool) -> Rebalance:
+async def pause_rebalance(gateway: ServiceContext, *, is_paused: bool) -> Rebalance:
     """Pauses or resumes rebalancing. Under-replicated objects are repaired either way."""
     cluster_of(gateway)
     command = PauseMoving(new_commit_id(gateway), is_paused)

@@ -9,18 +9,18 @@ from rucket.ports.devices import DeviceView
 
 if TYPE_CHECKING:
     from rucket.ports.devices import Devices, Losses
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 HANGS: Final = "hangs"
 LOST: Final = "lost"
 
 
-def _devices(gateway: Gateway) -> Devices:
+def _devices(gateway: ServiceContext) -> Devices:
     assert gateway.devices is not None, "gateway processes have them"
     return gateway.devices
 
 
-async def list_devices(gateway: Gateway) -> list[DeviceView]:
+async def list_devices(gateway: ServiceContext) -> list[DeviceView]:
     """Returns all devices by number. An unresponsive device is reported without details."""
     devices, tasks = _devices(gateway), gateway.tasks
     views = []
@@ -33,7 +33,7 @@ async def list_devices(gateway: Gateway) -> list[DeviceView]:
     return views
 
 
-async def find_losses(gateway: Gateway, number: int, after: str) -> Losses | None:
+async def find_losses(gateway: ServiceContext, number: int, after: str) -> Losses | None:
     """Returns the objects lost with a device, or None in a cluster, where other nodes have
     replicas.
 
@@ -53,13 +53,13 @@ async def find_losses(gateway: Gateway, number: int, after: str) -> Losses | Non
         raise InvalidArgument("The continuation marker is not valid.") from error
 
 
-async def forget_device(gateway: Gateway, number: int) -> None:
+async def forget_device(gateway: ServiceContext, number: int) -> None:
     """Permanently writes off a lost device. Raises the same errors as `find_losses`."""
     await _require_lost(gateway, number)
     await gateway.tasks.run_blocking(_devices(gateway).forget, number)
 
 
-async def _require_lost(gateway: Gateway, number: int) -> None:
+async def _require_lost(gateway: ServiceContext, number: int) -> None:
     views = {view.number: view for view in await list_devices(gateway)}
     if number not in views:
         raise InvalidArgument(f"There is no device {number}.")

@@ -14,7 +14,7 @@ from rucket.service.commits import committed
 from rucket.state.job_notes import job_switches, pause_job, start_job
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 
 class JobsView(msgspec.Struct, frozen=True):
@@ -29,7 +29,7 @@ class JobsView(msgspec.Struct, frozen=True):
     paused: tuple[str, ...]
 
 
-async def list_jobs(gateway: Gateway) -> JobsView:
+async def list_jobs(gateway: ServiceContext) -> JobsView:
     """Returns the status of all jobs on all nodes."""
     assert gateway.jobs is not None, "gateway processes know them"
     nodes = await gateway.tasks.run_blocking(gateway.jobs.status)
@@ -47,7 +47,7 @@ async def list_jobs(gateway: Gateway) -> JobsView:
     return JobsView(nodes, tuple(sorted(paused)))
 
 
-async def switch_job(gateway: Gateway, name: str, *, is_paused: bool) -> JobsView:
+async def switch_job(gateway: ServiceContext, name: str, *, is_paused: bool) -> JobsView:
     """Pauses or resumes a job on all nodes.
 
     Raises:
@@ -62,7 +62,7 @@ async def switch_job(gateway: Gateway, name: str, *, is_paused: bool) -> JobsVie
     return await list_jobs(gateway)
 
 
-async def run_job(gateway: Gateway, name: str) -> None:
+async def run_job(gateway: ServiceContext, name: str) -> None:
     """Runs a job immediately on all nodes that are responsible for it.
 
     Raises:

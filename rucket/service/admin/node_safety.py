@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection
 
     from rucket.ports.cluster import BlobRedundancy, ClusterView, MemberView
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 EXAMPLE_COUNT_MAX: Final = 10
 _BARRIER_S_MAX: Final = 10.0
@@ -55,7 +55,7 @@ class Verdict(msgspec.Struct, frozen=True):
     objects: tuple[AffectedObject, ...] = ()
 
 
-async def check_nodes(gateway: Gateway, names: Collection[str], check: Check) -> Verdict:
+async def check_nodes(gateway: ServiceContext, names: Collection[str], check: Check) -> Verdict:
     """Checks whether the cluster can do without all of these nodes at the same time.
 
     Raises:
@@ -103,7 +103,7 @@ def is_at_risk(blob: BlobRedundancy, check: Check) -> bool:
     return blob.remaining_count < blob.required_count + spare_count
 
 
-def _require_known(gateway: Gateway, names: Collection[str]) -> None:
+def _require_known(gateway: ServiceContext, names: Collection[str]) -> None:
     with gateway.index.snapshot() as snapshot:
         known = {node.name for node in cluster_nodes(snapshot)}
     if unknown := [name for name in names if name not in known]:
@@ -113,7 +113,7 @@ def _require_known(gateway: Gateway, names: Collection[str]) -> None:
         )
 
 
-async def _missing_quorum(gateway: Gateway, names: Collection[str]) -> tuple[str, ...]:
+async def _missing_quorum(gateway: ServiceContext, names: Collection[str]) -> tuple[str, ...]:
     """Returns the reason why Raft or replica writes would lack a quorum without the nodes, if
     any.
     """

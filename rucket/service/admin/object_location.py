@@ -15,7 +15,7 @@ from rucket.state.rows import find_bucket
 
 if TYPE_CHECKING:
     from rucket.ports.cluster import LocatedBlob
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 LOCATED_MAX: Final = 100
 """Maximum number of blobs to locate, because every node is queried for every blob."""
@@ -38,7 +38,7 @@ class Location(msgspec.Struct, frozen=True):
 
 
 async def locate_object(
-    gateway: Gateway, bucket_name: str, key: str, version_id: str | None
+    gateway: ServiceContext, bucket_name: str, key: str, version_id: str | None
 ) -> Location:
     """Locates a version of an object, or the newest version if `version_id` is None.
 

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence
 
     from rucket.ports.cluster import BlobRedundancy
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 LOST_BLOBS_PER_PAGE: Final = 1000
 RECHECK_DELAYS_S: Final = (0.25, 1.0)
@@ -76,7 +76,7 @@ class LostObjects(msgspec.Struct, frozen=True):
 
 
 async def survey(
-    gateway: Gateway,
+    gateway: ServiceContext,
     is_finding: Callable[[BlobRedundancy], bool],
     finding_count_max: int,
     excluded: Collection[str] = (),
@@ -106,7 +106,7 @@ async def survey(
 
 
 async def _examine(
-    gateway: Gateway,
+    gateway: ServiceContext,
     blob_ids: Sequence[bytes],
     is_finding: Callable[[BlobRedundancy], bool],
     excluded: Collection[str],
@@ -127,7 +127,7 @@ async def _examine(
 
 
 async def affected_objects(
-    gateway: Gateway, blobs: Sequence[BlobRedundancy]
+    gateway: ServiceContext, blobs: Sequence[BlobRedundancy]
 ) -> list[AffectedObject]:
     """Returns the objects that reference the blobs, by bucket and key. Reads all object rows."""
     if not blobs:
@@ -158,7 +158,7 @@ async def affected_objects(
     return sorted(objects, key=msgspec.structs.astuple)
 
 
-async def find_lost_objects(gateway: Gateway, start: bytes) -> LostObjects:
+async def find_lost_objects(gateway: ServiceContext, start: bytes) -> LostObjects:
     """Lists the objects with too few fragments or replicas on the reachable nodes."""
     found = await survey(
         gateway,

@@ -16,7 +16,7 @@ from rucket.state.rows import cluster_nodes
 
 if TYPE_CHECKING:
     from rucket.ports.cluster import ClusterView
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 
 class Upgrade(msgspec.Struct, frozen=True):
@@ -41,13 +41,13 @@ class Upgrade(msgspec.Struct, frozen=True):
         return f"not finished: {what}"
 
 
-async def see_upgrade(gateway: Gateway) -> Upgrade:
+async def see_upgrade(gateway: ServiceContext) -> Upgrade:
     """Reports whether the upgrade to this release is finalized or can be finalized."""
     view = None if gateway.cluster is None else await gateway.cluster.view()
     return upgrade_of(gateway, view)
 
 
-def upgrade_of(gateway: Gateway, view: ClusterView | None) -> Upgrade:
+def upgrade_of(gateway: ServiceContext, view: ClusterView | None) -> Upgrade:
     """Computes the upgrade state from a cluster view, which is None for a standalone server."""
     with gateway.index.snapshot() as snapshot:
         version = cluster_version(snapshot)
@@ -73,7 +73,7 @@ def _hindrance(view: ClusterView, names: set[str]) -> str:
     return "; ".join(reasons)
 
 
-async def finish_upgrade(gateway: Gateway) -> Upgrade:
+async def finish_upgrade(gateway: ServiceContext) -> Upgrade:
     """Finalizes the upgrade on all nodes. Does nothing if it is already finalized.
 
     Raises:

@@ -22,12 +22,12 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from rucket.model.errors import MalformedPolicy
 from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.service.authorization.actions import ACTIONS
-from rucket.service.authorization.condition_keys import is_condition_key, may_be_told
+from rucket.service.authorization.condition_keys import is_condition_key, may_be_provided
 from rucket.service.authorization.policy_conditions import (
     FOR_ALL_VALUES,
     TEXT_OPERATORS,
     Condition,
-    Known,
+    ConditionContext,
     lookup,
     parse_condition,
 )
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from rucket.service.authorization.wildcards import Lookup
 
 POLICY_SIZE_BYTES_MAX = 20 * 1024
-_REMEMBERED_POLICIES_MAX = 256
+_CACHED_POLICIES_MAX = 256
 _VERSIONS = ("2012-10-17", "2008-10-17")
 _ELEMENTS = frozenset(
     "Sid Effect Principal NotPrincipal Action NotAction Resource NotResource Condition".split()
@@ -57,7 +57,7 @@ _FIXED_KEYS = frozenset(
 _FIXED_NETWORK_BITS = {4: 8, 6: 32}
 """Minimum prefix length per IP version. Broader networks count as public."""
 
-_REMEMBERED_ACTIONS_MAX = 1024
+_CACHED_ACTIONS_MAX = 1024
 _ACCOUNT = re.compile(r"[0-9]{12}")
 _PRINCIPAL_ARN = re.compile(r"arn:aws:(iam|sts):[^:*?]*:[^:*?]*:[^*?]+")
 _PRINCIPAL_KINDS = frozenset({"AWS", "CanonicalUser", "Federated", "Service"})
@@ -109,7 +109,9 @@ class Statement(NamedTuple):
         """Returns whether this statement applies to an action."""
         return (action in self.actions) != self.excludes_actions
 
-    def fits(self, names: frozenset[str], resource: str, known: Known, find: Lookup) -> bool:
+    def fits(
+        self, names: frozenset[str], resource: str, known: ConditionContext, find: Lookup
+    ) -> bool:
         """Returns whether this statement matches a request. The caller has already matched the
         action.
 
@@ -150,7 +152,7 @@ class BucketPolicy:
         self._by_action: dict[str, tuple[Statement, ...]] = {}
 
     def evaluate(
-        self, names: frozenset[str], action: str, resource: str, known: Known
+        self, names: frozenset[str], action: str, resource: str, known: ConditionContext
     ) -> Statement | None:
         """Returns the deciding statement, or None if no statement matches.
 
@@ -170,7 +172,7 @@ class BucketPolicy:
         return None
 
 
-@lru_cache(maxsize=_REMEMBERED_POLICIES_MAX)
+@lru_cache(maxsize=_CACHED_POLICIES_MAX)
 def read_policy(document: bytes) -> BucketPolicy:
     """Parses a bucket policy document.
 
@@ -237,7 +239,7 @@ def check_policy(document: bytes, bucket: str) -> BucketPolicy:
         for condition in statement.conditions:
             if not is_condition_key(condition.key):
                 raise MalformedPolicy(f"Policy has an invalid condition key: {condition.key}")
-            if not may_be_told(condition.key, statement.actions_meant):
+            if not may_be_provided(condition.key, statement.actions_meant):
                 raise MalformedPolicy(
                     "Conditions do not apply to combination of actions and resources in "
                     f"statement: no request for these actions has {condition.key}"
@@ -334,7 +336,7 @@ def _is_principal(kind: str, name: str) -> bool:
     )
 
 
-@lru_cache(maxsize=_REMEMBERED_ACTIONS_MAX)
+@lru_cache(maxsize=_CACHED_ACTIONS_MAX)
 def _actions(text: str) -> frozenset[str]:
     """Expands an action pattern into the matching actions."""
     pattern = Pattern(text, has_variables=False, ignores_case=True)

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from rucket.service.authorization.actions import ACTIONS_WITHOUT_VERSION, OBJECT_ACTIONS
 
-TOLD_KEYS = frozenset(
+PROVIDED_KEYS = frozenset(
     f"aws:{name}"
     for name in """
     currenttime epochtime principalaccount principalarn principalisawsservice principaltype referer
@@ -77,7 +77,7 @@ _LISTING_ACTIONS = frozenset(
 _ACTIONS_ON_VERSIONS = OBJECT_ACTIONS - ACTIONS_WITHOUT_VERSION
 
 
-def may_be_told(name: str, actions: frozenset[str]) -> bool:
+def may_be_provided(name: str, actions: frozenset[str]) -> bool:
     """Returns whether a request for any of these actions can provide a condition key.
 
     Only listings have a prefix, delimiter and limit. An object's existing tags apply only to
@@ -94,4 +94,4 @@ def may_be_told(name: str, actions: frozenset[str]) -> bool:
 def is_condition_key(name: str) -> bool:
     """Returns whether a condition key is supported, even if it is always absent."""
     lowered = name.lower()
-    return lowered in TOLD_KEYS or lowered in ABSENT_KEYS or lowered.startswith(TAG_KEYS)
+    return lowered in PROVIDED_KEYS or lowered in ABSENT_KEYS or lowered.startswith(TAG_KEYS)

@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata
     from rucket.service.authorization.access_control_list import Grant
     from rucket.service.authorization.bucket_policy import Statement
-    from rucket.service.authorization.policy_conditions import Known
+    from rucket.service.authorization.policy_conditions import ConditionContext
     from rucket.service.authorization.requester import Identity
 
 OWNER_ENFORCED = "BucketOwnerEnforced"
@@ -121,10 +121,10 @@ class Access(msgspec.Struct, frozen=True):
     requester: Requester
     action: str
     key: str | None
-    known: Known
+    known: ConditionContext
 
 
-class NothingKnown:
+class EmptyContext:
     """A request context that provides no condition keys."""
 
     def values(self, key: str) -> Sequence[str] | None:
@@ -133,13 +133,13 @@ class NothingKnown:
         return None
 
 
-NOTHING_KNOWN = NothingKnown()
+NOTHING_KNOWN = EmptyContext()
 
 
 class _KnownObject:
     """A request context that also provides the tags of the object."""
 
-    def __init__(self, known: Known, tags: dict[str, str]) -> None:
+    def __init__(self, known: ConditionContext, tags: dict[str, str]) -> None:
         self._known = known
         self._tags = tags
 
@@ -300,7 +300,7 @@ def authorize_account(
     requester: Requester,
     action: str,
     resource: str = f"{BUCKET_ARN_PREFIX}*",
-    known: Known = NOTHING_KNOWN,
+    known: ConditionContext = NOTHING_KNOWN,
 ) -> None:
     """Checks that `requester` may perform an action that does not refer to an existing bucket.
 

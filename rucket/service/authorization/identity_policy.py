@@ -32,7 +32,7 @@ from rucket.service.authorization.wildcards import Pattern
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from rucket.service.authorization.policy_conditions import Known
+    from rucket.service.authorization.policy_conditions import ConditionContext
 
 LIST_BUCKETS: Final = "s3:ListAllMyBuckets"
 
@@ -52,13 +52,13 @@ _ELEMENTS: Final = frozenset("Sid Effect Action NotAction Resource NotResource C
 _ACTION: Final = re.compile(r"\*(:\*)?|[A-Za-z0-9-]+:[A-Za-z0-9*?]+")
 _EVERYBODY: Final = Principals(is_everybody=True, names=frozenset())
 _NOBODY: Final[frozenset[str]] = frozenset()
-_REMEMBERED_POLICIES_MAX: Final = 1024
-_REMEMBERED_ACTIONS_MAX: Final = 1024
+_CACHED_POLICIES_MAX: Final = 1024
+_CACHED_ACTIONS_MAX: Final = 1024
 _OWN_KEYS: Final = ("aws:", "iam:", "s3:")
 
 
 def decide_by_policies(
-    documents: Iterable[bytes], action: str, resource: str, known: Known
+    documents: Iterable[bytes], action: str, resource: str, known: ConditionContext
 ) -> Statement | None:
     """Returns the deciding statement of a user's policies, or None if no statement matches.
 
@@ -75,7 +75,7 @@ def decide_by_policies(
     return allowing
 
 
-@lru_cache(maxsize=_REMEMBERED_POLICIES_MAX)
+@lru_cache(maxsize=_CACHED_POLICIES_MAX)
 def read_identity_policy(document: bytes) -> BucketPolicy:
     """Parses an identity policy, keeping only the statements that apply to Rucket.
 
@@ -121,7 +121,7 @@ def _statement(number: int, item: dict[str, Any], *, has_variables: bool) -> Sta
     )
 
 
-@lru_cache(maxsize=_REMEMBERED_ACTIONS_MAX)
+@lru_cache(maxsize=_CACHED_ACTIONS_MAX)
 def _actions(text: str) -> frozenset[str]:
     """Expands an action pattern into the matching actions that Rucket supports."""
     if _ACTION.fullmatch(text) is None:

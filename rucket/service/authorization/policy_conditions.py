@@ -25,13 +25,13 @@ from rucket.service.authorization.wildcards import Pattern
 Values = Sequence[str]
 
 FOR_ALL_VALUES, FOR_ANY_VALUE = "forallvalues", "foranyvalue"
-_REMEMBERED_VALUES_MAX = 1024
+_CACHED_VALUES_MAX = 1024
 _NUMBER = re.compile(r"[+-]?[0-9]{1,30}(\.[0-9]{1,30})?")
 _SECONDS = re.compile(r"[0-9]{5,12}")
 _YEAR_OR_MONTH = re.compile(r"[0-9]{4}(-[0-9]{2})?")
 
 
-class Known(Protocol):
+class ConditionContext(Protocol):
     """The request context, which provides the values of condition keys."""
 
     def values(self, key: str) -> Values | None:
@@ -42,14 +42,14 @@ class Known(Protocol):
         ...
 
 
-@lru_cache(maxsize=_REMEMBERED_VALUES_MAX)
+@lru_cache(maxsize=_CACHED_VALUES_MAX)
 def _number(text: str) -> Decimal:
     if _NUMBER.fullmatch(text.strip()) is None:
         raise ValueError(text)
     return Decimal(text.strip())
 
 
-@lru_cache(maxsize=_REMEMBERED_VALUES_MAX)
+@lru_cache(maxsize=_CACHED_VALUES_MAX)
 def _moment(text: str) -> int:
     """Parses a W3C date or a Unix time in seconds into milliseconds since the epoch."""
     text = text.strip()
@@ -63,7 +63,7 @@ def _moment(text: str) -> int:
     return moment_ms
 
 
-_address = lru_cache(maxsize=_REMEMBERED_VALUES_MAX)(client_address)
+_address = lru_cache(maxsize=_CACHED_VALUES_MAX)(client_address)
 
 
 def _network(text: str) -> Network:
@@ -127,7 +127,7 @@ _ARN_PART_COUNT = 6
 _ARN_COLON = re.compile(r":(?![^{}]*\})")  # Skips colons inside variables.
 
 
-class KnownBesides:
+class ExtendedContext:
     """Extends a request context with a value that only the operation knows.
 
     Args:
@@ -135,11 +135,11 @@ class KnownBesides:
         value: The value, or None if the key is absent.
     """
 
-    def __init__(self, known: Known, key: str, value: str | None) -> None:
+    def __init__(self, known: ConditionContext, key: str, value: str | None) -> None:
         self._known, self._key, self._value = known, key, value
 
     def values(self, key: str) -> Sequence[str] | None:
-        """See `Known`."""
+        """See `ConditionContext`."""
         if key.lower() != self._key:
             return self._known.values(key)
         return None if self._value is None else (self._value,)
@@ -160,9 +160,9 @@ class Condition(NamedTuple):
     holds_if_missing: bool
     key: str
     wanted: tuple[str, ...]
-    tests: tuple[Callable[[str, Known], bool], ...]
+    tests: tuple[Callable[[str, ConditionContext], bool], ...]
 
-    def holds(self, known: Known) -> bool:
+    def holds(self, known: ConditionContext) -> bool:
         """Returns whether the request satisfies the condition."""
         values = known.values(self.key)
         if self.operator == _NULL:
@@ -211,7 +211,9 @@ def parse_condition(
     return Condition(quantifier, kind, is_negated, holds_if_missing, key, tuple(wanted), tests)
 
 
-def _test(kind: str, wanted: str, *, has_variables: bool) -> Callable[[str, Known], bool]:
+def _test(
+    kind: str, wanted: str, *, has_variables: bool
+) -> Callable[[str, ConditionContext], bool]:
     if kind in TEXT_OPERATORS:
         return _text_test(kind, wanted, has_variables=has_variables)
     if kind == "bool" and has_variables and wanted.startswith("${"):
@@ -222,7 +224,7 @@ def _test(kind: str, wanted: str, *, has_variables: bool) -> Callable[[str, Know
     except ValueError as error:
         raise ValueError(f"Invalid value for the condition operator {kind}: {wanted}") from error
 
-    def fits(value: str, known: Known) -> bool:
+    def fits(value: str, known: ConditionContext) -> bool:
         del known
         try:
             return is_so(read_value(value), expected)
@@ -232,7 +234,9 @@ def _test(kind: str, wanted: str, *, has_variables: bool) -> Callable[[str, Know
     return fits
 
 
-def _text_test(kind: str, wanted: str, *, has_variables: bool) -> Callable[[str, Known], bool]:
+def _text_test(
+    kind: str, wanted: str, *, has_variables: bool
+) -> Callable[[str, ConditionContext], bool]:
     if kind in ("arnlike", "arnequals"):
         # Wildcards do not match across the colons that separate the parts of an ARN.
         patterns = [
@@ -240,7 +244,7 @@ def _text_test(kind: str, wanted: str, *, has_variables: bool) -> Callable[[str,
             for part in _ARN_COLON.split(wanted, _ARN_PART_COUNT - 1)
         ]
 
-        def fits_arn(value: str, known: Known) -> bool:
+        def fits_arn(value: str, known: ConditionContext) -> bool:
             parts = value.split(":", _ARN_PART_COUNT - 1)
             return len(parts) == len(patterns) and all(
                 pattern.fits(part, lookup(known))
@@ -257,7 +261,7 @@ def _text_test(kind: str, wanted: str, *, has_variables: bool) -> Callable[[str,
     return lambda value, known: pattern.fits(value, lookup(known))
 
 
-def lookup(known: Known) -> Callable[[str], str | None]:
+def lookup(known: ConditionContext) -> Callable[[str], str | None]:
     """Returns a function that resolves policy variables. Only single-valued keys have a value."""
 
     def find(name: str) -> str | None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import lru_cache
 
-_REMEMBERED_REQUESTERS_MAX = 1024
+_CACHED_REQUESTERS_MAX = 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +78,7 @@ class Requester:
         return _principal_names(self)
 
 
-@lru_cache(maxsize=_REMEMBERED_REQUESTERS_MAX)
+@lru_cache(maxsize=_CACHED_REQUESTERS_MAX)
 def _principal_names(requester: Requester) -> frozenset[str]:
     if requester.is_anonymous:
         return frozenset()

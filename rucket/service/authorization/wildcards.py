@@ -26,7 +26,7 @@ _SPECIAL = re.compile(r"\$\{([^}]*)\}|([*?])")
 _DEFAULT = re.compile(r"\s*,\s*'([^']*)'\s*$")
 _ANY = "*"
 _LITERALS = frozenset("*?$")
-_REMEMBERED_RUNS_MAX = 1024
+_CACHED_RUNS_MAX = 1024
 
 
 class _Variable(NamedTuple):
@@ -64,7 +64,7 @@ class _Run(NamedTuple):
         return position if position + self.size <= len(text) else -1
 
 
-@lru_cache(maxsize=_REMEMBERED_RUNS_MAX)
+@lru_cache(maxsize=_CACHED_RUNS_MAX)
 def _compile(run: _Run) -> re.Pattern[str]:
     """Compiles a regular expression for a run that has ``?`` between its literals."""
     expression, position = "", 0

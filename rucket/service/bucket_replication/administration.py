@@ -9,10 +9,10 @@ from rucket.model.hlc import physical_ms_of
 from rucket.model.version_ids import format_version_id
 from rucket.service.bucket_replication.notes import (
     Look,
+    comparisons_of,
     failures_of,
     failures_prefix,
-    looks_of,
-    new_look,
+    new_comparison,
     stream_name,
 )
 from rucket.service.bucket_replication.rules import rules_of
@@ -24,7 +24,7 @@ from rucket.state.rules.stream_rules import stream_position
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 FAILURES_SHOWN_MAX = 1000
 
@@ -56,7 +56,7 @@ class TargetView:
     failures: list[FailureView]
 
 
-def see_replication(gateway: Gateway, name: str) -> list[TargetView]:
+def see_replication(gateway: ServiceContext, name: str) -> list[TargetView]:
     """Returns the replication status for each target in a bucket's rules.
 
     Raises:
@@ -77,7 +77,7 @@ def _see_target(snapshot: Snapshot, bucket_id: int, target: str) -> TargetView:
     return TargetView(
         target,
         0 if position is None else physical_ms_of(position.hlc),
-        is_comparing=bool(looks_of(snapshot, target, bucket_id)),
+        is_comparing=bool(comparisons_of(snapshot, target, bucket_id)),
         failures=[
             FailureView(
                 name.key,
@@ -91,7 +91,7 @@ def _see_target(snapshot: Snapshot, bucket_id: int, target: str) -> TargetView:
     )
 
 
-async def try_again(gateway: Gateway, name: str, *, compares_all: bool) -> list[str]:
+async def try_again(gateway: ServiceContext, name: str, *, compares_all: bool) -> list[str]:
     """Schedules a retry of rejected versions, or a comparison of all versions. Returns the targets.
 
     Raises:
@@ -110,7 +110,7 @@ async def try_again(gateway: Gateway, name: str, *, compares_all: bool) -> list[
             refreshes=compares_all,
             sent_until_hlc=0 if compares_all else now_hlc,
         )
-        note = new_look(bucket.bucket_id, look, new_commit_id(gateway))
+        note = new_comparison(bucket.bucket_id, look, new_commit_id(gateway))
         commit_id = new_commit_id(gateway)
         command = NoteStream(commit_id, stream_name(target), None, (note,))
         committed(await gateway.commits.commit(command))

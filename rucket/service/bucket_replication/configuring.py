@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from rucket.model.configurations import encode_configuration, find_configuration
 from rucket.model.records import StreamPosition
 from rucket.model.replication import REPLICATION, RuleSpan, StoredReplication
-from rucket.service.bucket_replication.notes import Look, new_look, stream_name
+from rucket.service.bucket_replication.notes import Look, new_comparison, stream_name
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.s3 import buckets
 from rucket.state.commands import NoteStream, StreamNote
@@ -21,12 +21,14 @@ if TYPE_CHECKING:
 
     from rucket.model.records import BucketInfo
     from rucket.model.replication import ReplicationConfiguration, ReplicationRule
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 PAST_RULES_MAX = 1000
 
 
-async def put_rules(gateway: Gateway, bucket: BucketInfo, wanted: ReplicationConfiguration) -> None:
+async def put_rules(
+    gateway: ServiceContext, bucket: BucketInfo, wanted: ReplicationConfiguration
+) -> None:
     """Durably sets a bucket's replication configuration, which the caller has validated.
 
     Raises:
@@ -53,7 +55,7 @@ async def put_rules(gateway: Gateway, bucket: BucketInfo, wanted: ReplicationCon
         if name in to_look_at:
             look = Look(bucket.name, until_hlc=now.hlc)
             token = new_commit_id(gateway)
-            notes = (new_look(bucket.bucket_id, look, token),)
+            notes = (new_comparison(bucket.bucket_id, look, token),)
         position = now if positions[name] is None else None
         if notes or position:
             commit_id = new_commit_id(gateway)

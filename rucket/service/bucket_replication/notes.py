@@ -135,7 +135,7 @@ def failures_of(
     return [(decode_failure_name(key), FAILURE.decode(value)) for key, value in notes]
 
 
-def looks_of(
+def comparisons_of(
     snapshot: Snapshot, target: str, bucket_id: int | None = None
 ) -> list[tuple[bytes, int, Look]]:
     """Returns the pending comparisons as (note key, bucket ID, comparison)."""
@@ -146,30 +146,30 @@ def looks_of(
     ]
 
 
-def aside_prefix(bucket_id: int | None = None, key: str | None = None) -> bytes:
+def deferred_prefix(bucket_id: int | None = None, key: str | None = None) -> bytes:
     """The key prefix of the deferred-key notes of all buckets, a bucket, or a single key."""
     bucket = b"" if bucket_id is None else _NUMBER.pack(bucket_id)
     return _ASIDE + bucket + (b"" if key is None else ordered(key))
 
 
-def send_aside(bucket_id: int, look: Look) -> StreamNote:
+def defer_key(bucket_id: int, look: Look) -> StreamNote:
     """Builds the note that defers the key `look.after`, with its versions up to
     `look.until_hlc`.
     """
-    note_key = aside_prefix(bucket_id, look.after) + _NUMBER.pack(look.since_hlc)
+    note_key = deferred_prefix(bucket_id, look.after) + _NUMBER.pack(look.since_hlc)
     return StreamNote(note_key, LOOK.encode(look))
 
 
-def asides_of(
+def deferred_keys_of(
     snapshot: Snapshot, target: str, prefix: bytes, limit: int
 ) -> list[tuple[bytes, int, Look]]:
-    """Like `looks_of`, but returns the deferred keys."""
+    """Like `comparisons_of`, but returns the deferred keys."""
     notes = stream_notes(snapshot, stream_name(target), b"", limit, prefix)
     return [
         (key, _NUMBER.unpack_from(key, len(_ASIDE))[0], LOOK.decode(value)) for key, value in notes
     ]
 
 
-def new_look(bucket_id: int, look: Look, token: bytes) -> StreamNote:
+def new_comparison(bucket_id: int, look: Look, token: bytes) -> StreamNote:
     """Builds the note that requests a comparison. `token` makes the note key unique."""
     return StreamNote(looks_prefix(bucket_id) + token[: _NUMBER.size], LOOK.encode(look))

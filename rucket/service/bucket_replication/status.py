@@ -12,11 +12,11 @@ from rucket.model.records import REPLICA
 from rucket.service.bucket_replication.notes import (
     STREAM_PREFIX,
     FailureName,
-    aside_prefix,
-    asides_of,
+    comparisons_of,
+    deferred_keys_of,
+    deferred_prefix,
     failures_of,
     failures_prefix,
-    looks_of,
     stream_name,
 )
 from rucket.service.bucket_replication.rules import rules_of
@@ -80,8 +80,8 @@ def replicated_from_here(snapshot: Snapshot) -> dict[str, int]:
             continue
         target = stream.removeprefix(STREAM_PREFIX)
         failures = failures_of(snapshot, target, failures_prefix(), b"", _NOTES_MAX)
-        asides = asides_of(snapshot, target, aside_prefix(), _NOTES_MAX)
-        looks = looks_of(snapshot, target)
+        asides = deferred_keys_of(snapshot, target, deferred_prefix(), _NOTES_MAX)
+        looks = comparisons_of(snapshot, target)
         stamps = [position.hlc, *(name.version.hlc - 1 for name, _ in failures)]
         stamps += [look.sent_until_hlc for _, _, look in (*asides, *looks)]
         is_known = max(len(failures), len(asides)) < _NOTES_MAX
@@ -113,10 +113,10 @@ def _status_at(
     position = stream_position(snapshot, stream)
     if position is None or position.hlc < metadata.hlc:
         return PENDING
-    if stream_notes(snapshot, stream, b"", 1, aside_prefix(bucket.bucket_id, key)):
+    if stream_notes(snapshot, stream, b"", 1, deferred_prefix(bucket.bucket_id, key)):
         return PENDING
     is_looked_for = any(
         metadata.hlc <= look.until_hlc and key > look.after and not look.is_of_failures
-        for _, _, look in looks_of(snapshot, place.target, bucket.bucket_id)
+        for _, _, look in comparisons_of(snapshot, place.target, bucket.bucket_id)
     )
     return PENDING if is_looked_for else COMPLETED

@@ -60,7 +60,7 @@ class SourceVersion:
 
 
 @dataclass(frozen=True, slots=True)
-class ReplicaThere:
+class TargetVersion:
     """A version at the target.
 
     Attributes:
@@ -103,6 +103,6 @@ class ReplicaTarget(Protocol):
         """
         ...
 
-    async def list_versions(self, place: Place, key: str) -> Sequence[ReplicaThere]:
+    async def list_versions(self, place: Place, key: str) -> Sequence[TargetVersion]:
         """Returns the target's versions of a key, newest first."""
         ...

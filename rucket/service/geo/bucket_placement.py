@@ -8,7 +8,7 @@ import msgspec
 
 from rucket.model.configurations import PLACEMENT, encode_configuration
 from rucket.model.errors import InvalidArgument
-from rucket.service.gateway import Gateway  # noqa: TC001 -- msgspec reads annotations of this module
+from rucket.service.gateway import ServiceContext  # noqa: TC001 -- msgspec reads annotations of this module
 from rucket.service.geo.coordination import coordinator_of
 from rucket.service.geo.placement import home_of, placement_of
 from rucket.service.s3.buckets import existing_bucket, put_configuration
@@ -31,7 +31,7 @@ class PlacementView(msgspec.Struct, frozen=True):
     reads: str
 
 
-def view_placement(gateway: Gateway, name: str) -> PlacementView:
+def view_placement(gateway: ServiceContext, name: str) -> PlacementView:
     """Returns a bucket's home region, consistency and read policy.
 
     Raises:
@@ -43,7 +43,7 @@ def view_placement(gateway: Gateway, name: str) -> PlacementView:
     return PlacementView(name, home, placement.consistency, placement.reads)
 
 
-async def place_bucket(gateway: Gateway, name: str, change: PlacementChange) -> None:
+async def place_bucket(gateway: ServiceContext, name: str, change: PlacementChange) -> None:
     """Changes a bucket's multi-region settings in all regions.
 
     Raises:

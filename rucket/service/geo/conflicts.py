@@ -23,7 +23,7 @@ from rucket.state.registers import Kind, registers_of
 from rucket.state.tombstones import conflicts_of, decode_history_key, find_conflict, history_key
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 SHOWN_MAX: Final = 1000
 _ID_SIZE_BYTES: Final = 8 + ID_SIZE_BYTES
@@ -76,7 +76,7 @@ class Conflicts(msgspec.Struct, frozen=True):
     users: tuple[RenamedUser, ...] = ()
 
 
-def list_conflicts(gateway: Gateway, bucket: str, after: str) -> Conflicts:
+def list_conflicts(gateway: ServiceContext, bucket: str, after: str) -> Conflicts:
     """Returns a page of conflicts for a bucket, or for all buckets."""
     try:
         position = bytes.fromhex(after)
@@ -108,7 +108,9 @@ def list_conflicts(gateway: Gateway, bucket: str, after: str) -> Conflicts:
     return Conflicts(tuple(views), renamed, next_after, users)
 
 
-async def restore_conflict(gateway: Gateway, bucket_name: str, key: str, conflict_id: str) -> None:
+async def restore_conflict(
+    gateway: ServiceContext, bucket_name: str, key: str, conflict_id: str
+) -> None:
     """Restores a losing version by copying it to a new current version.
 
     Raises:

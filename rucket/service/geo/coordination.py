@@ -54,7 +54,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.model.records import BucketInfo, Record
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.service.geo.outgoing import OutgoingChanges
     from rucket.service.geo.peers import Peer
 
@@ -76,7 +76,9 @@ class RegionCoordinator(Commits):
         gateway: A gateway whose commits replicate changes to ``Global`` buckets to a majority.
     """
 
-    def __init__(self, gateway: Gateway, outgoing: OutgoingChanges, peers: Sequence[Peer]) -> None:
+    def __init__(
+        self, gateway: ServiceContext, outgoing: OutgoingChanges, peers: Sequence[Peer]
+    ) -> None:
         self._gateway = gateway
         self._outgoing = outgoing
         self.keys = KeySync(gateway, outgoing, peers)
@@ -189,7 +191,7 @@ class RegionCoordinator(Commits):
             await discard(gateway, command.content)  # No command of this region references them.
 
 
-def coordinator_of(gateway: Gateway) -> RegionCoordinator | None:
+def coordinator_of(gateway: ServiceContext) -> RegionCoordinator | None:
     """Return the coordinator of a gateway, or None if the gateway consults no other region."""
     return gateway.commits if isinstance(gateway.commits, RegionCoordinator) else None
 

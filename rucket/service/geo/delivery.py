@@ -12,7 +12,7 @@ from rucket.model.region_messages import Result
 from rucket.service.geo.sending import send_in_pieces
 
 if TYPE_CHECKING:
-    from rucket.service.geo.outgoing import OutgoingChanges, Told
+    from rucket.service.geo.outgoing import OutgoingBatch, OutgoingChanges
     from rucket.service.geo.peers import Peer
 
 TIMEOUT_S: Final = 20.0
@@ -24,7 +24,7 @@ _CLOCK_WAITS_MAX: Final = int(TIMEOUT_S / RETRY_PAUSE_S)
 _TRANSFERS_MAX: Final = 3
 
 
-async def deliver(peer: Peer, outgoing: OutgoingChanges, told: Told) -> frozenset[Result]:
+async def deliver(peer: Peer, outgoing: OutgoingChanges, told: OutgoingBatch) -> frozenset[Result]:
     """Send a batch and the data of its large versions. Return the distinct results.
 
     Raises:

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import IndexReader
     from rucket.ports.tasks import Tasks
     from rucket.service.gateway import ServiceSettings
-    from rucket.service.geo.outgoing import OutgoingChanges, Told
+    from rucket.service.geo.outgoing import OutgoingBatch, OutgoingChanges
 
 PATIENCE_S: Final = 20.0
 _NEWS_FOR_HOME: Final = frozenset({Result.TAKEN})
@@ -85,7 +85,7 @@ class GlobalWrites:
             raise CommitUnknownError("too few regions are reachable to form a majority")
 
     async def _reaches(
-        self, peers: Sequence[Peer], needed: int, told: Told, results: frozenset[Result]
+        self, peers: Sequence[Peer], needed: int, told: OutgoingBatch, results: frozenset[Result]
     ) -> bool:
         """Return whether enough regions confirmed the changes in time."""
 

@@ -59,7 +59,7 @@ if TYPE_CHECKING:
     from rucket.model.key_messages import ConditionalWrite
     from rucket.model.records import Record
     from rucket.model.region_messages import SentVersion
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.service.geo.key_sync import KeySync
     from rucket.service.geo.peers import Peer
 
@@ -92,7 +92,7 @@ class HomeDecisions:
             of conditions.
     """
 
-    def __init__(self, gateway: Gateway, keys: KeySync) -> None:
+    def __init__(self, gateway: ServiceContext, keys: KeySync) -> None:
         self._gateway = gateway
         self._keys = keys
         self._peers = list(keys.peers.values())

@@ -72,7 +72,7 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketState, MultipartUpload, Record
     from rucket.model.region_messages import SentChange
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 HEARD_PREFIX: Final = OF_OTHER_LOGS
 """The prefix of the stream names that record the progress of other regions."""
@@ -91,7 +91,7 @@ _NEEDS_KEY: Final = (
 class IncomingChanges:
     """Applies incoming batches in a region that has joined multi-region replication."""
 
-    def __init__(self, gateway: Gateway) -> None:
+    def __init__(self, gateway: ServiceContext) -> None:
         self._gateway = gateway
 
     async def hear(self, batch: Batch) -> Answer:

@@ -21,7 +21,7 @@ from rucket.state.rules.bucket_merging import joined_as
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 
 class Joining(msgspec.Struct, frozen=True):
@@ -39,7 +39,7 @@ class Joining(msgspec.Struct, frozen=True):
     is_planned: bool
 
 
-async def join_if_new(gateway: Gateway) -> bool:
+async def join_if_new(gateway: ServiceContext) -> bool:
     """Joins if the region has no existing data. Returns whether the region is now joined."""
     with gateway.index.snapshot() as snapshot:
         if joined_as(snapshot):
@@ -51,7 +51,7 @@ async def join_if_new(gateway: Gateway) -> bool:
     return True
 
 
-async def join(gateway: Gateway, *, is_planned: bool) -> Joining:
+async def join(gateway: ServiceContext, *, is_planned: bool) -> Joining:
     """Joins the region with all of its existing data.
 
     Raises:
@@ -68,7 +68,7 @@ async def join(gateway: Gateway, *, is_planned: bool) -> Joining:
     return Joining(gateway.settings.region, buckets, users, is_planned)
 
 
-async def _join(gateway: Gateway) -> None:
+async def _join(gateway: ServiceContext) -> None:
     commit_id = new_commit_id(gateway)
     committed(await gateway.commits.commit(JoinRegions(commit_id, gateway.settings.region)))
 

@@ -26,7 +26,7 @@ from rucket.model.region_messages import Result, SentRemoval, SentVersion
 from rucket.service.geo.delivery import MERGED, RETRY_PAUSE_S, TIMEOUT_S, deliver
 from rucket.service.geo.incoming import IncomingChanges
 from rucket.service.geo.key_state import newest_versions, removals_of, state_of
-from rucket.service.geo.outgoing import SMALL_SIZE_BYTES_MAX, Told
+from rucket.service.geo.outgoing import SMALL_SIZE_BYTES_MAX, OutgoingBatch
 from rucket.service.geo.peers import majority_of, reach_quorum
 from rucket.service.geo.placement import home_of, placement_of
 from rucket.state.changes import BucketChange, VersionChange
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
     from rucket.model.region_messages import Batch, SentChange
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.service.geo.outgoing import OutgoingChanges
     from rucket.service.geo.peers import Peer
     from rucket.state.changes import Change
@@ -74,7 +74,9 @@ class KeySync:
         peers: the other regions, by name.
     """
 
-    def __init__(self, gateway: Gateway, outgoing: OutgoingChanges, peers: Sequence[Peer]) -> None:
+    def __init__(
+        self, gateway: ServiceContext, outgoing: OutgoingChanges, peers: Sequence[Peer]
+    ) -> None:
         self._gateway = gateway
         self._outgoing = outgoing
         self._incoming = IncomingChanges(gateway)
@@ -324,11 +326,11 @@ class KeySync:
             newest = [] if bucket is None else newest_versions(snapshot, bucket, refs)
         return [ref for ref in dict.fromkeys([*refs, *newest]) if ref not in settled]
 
-    async def _encode(self, changes: Sequence[Change], *, with_data: bool = False) -> Told:
+    async def _encode(self, changes: Sequence[Change], *, with_data: bool = False) -> OutgoingBatch:
         """Encode changes of one bucket. With data, only the first changes may fit."""
         return await self._gateway.tasks.run_blocking(self._encode_now, changes, with_data)
 
-    def _encode_now(self, changes: Sequence[Change], with_data: bool) -> Told:  # noqa: FBT001
+    def _encode_now(self, changes: Sequence[Change], with_data: bool) -> OutgoingBatch:  # noqa: FBT001
         told = self._outgoing.tell(changes, with_data=with_data)
         # `tell` limits a batch by the size of its bodies, even when it leaves the bodies out.
         while not with_data and (count := told.change_count) < len(changes):
@@ -339,7 +341,9 @@ class KeySync:
                 changes=told.batch.changes + more.batch.changes,
             )
             sources = told.sources + [count + source for source in more.sources]
-            told = Told(batch, told.contents + more.contents, sources, count + more.change_count)
+            told = OutgoingBatch(
+                batch, told.contents + more.contents, sources, count + more.change_count
+            )
         return told
 
     async def _merge(self, batch: Batch) -> list[tuple[SentChange, Result]]:

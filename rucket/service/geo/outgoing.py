@@ -73,7 +73,7 @@ class LargeVersion(NamedTuple):
     content: Content
 
 
-class Told(NamedTuple):
+class OutgoingBatch(NamedTuple):
     """A batch of messages built from a list of changes.
 
     Attributes:
@@ -133,7 +133,7 @@ class OutgoingChanges:
         self.missed_count += 1
         _logger.error("cannot replicate a version to other regions: %s. Run rucket verify", error)
 
-    def tell(self, changes: Sequence[Change], *, with_data: bool) -> Told:
+    def tell(self, changes: Sequence[Change], *, with_data: bool) -> OutgoingBatch:
         """Builds messages for as many changes as fit in a batch. Deleted versions are skipped."""
         found = _Found(self._region, self._sealing_key)
         count = 0
@@ -154,7 +154,7 @@ class OutgoingChanges:
             tuple(each for each in sent if each is not None),
         )
         contents = [found.contents[place] for place in kept]
-        return Told(batch, contents, [found.sources[place] for place in kept], count)
+        return OutgoingBatch(batch, contents, [found.sources[place] for place in kept], count)
 
     def _with_bytes(
         self, sent: SentChange, content: Content | None, *, with_data: bool

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from rucket.service.geo.global_writes import GlobalWrites
 
 
-class CommitsOfRegion(Commits):
+class RegionCommits(Commits):
     """A `Commits` wrapper that sets the `region` field of commands.
 
     Args:

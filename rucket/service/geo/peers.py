@@ -9,7 +9,7 @@ from rucket.model.errors import OperatingError, RegionUnreachableError
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from rucket.ports.regions import OtherRegion
+    from rucket.ports.regions import PeerRegion
     from rucket.ports.tasks import Promise, Tasks
 
 T = TypeVar("T")
@@ -31,7 +31,7 @@ class Peer:
     """
 
     def __init__(
-        self, region: OtherRegion, messages: Tasks, decisions: Tasks, requests: Tasks
+        self, region: PeerRegion, messages: Tasks, decisions: Tasks, requests: Tasks
     ) -> None:
         self.name = region.name
         self.region = region

@@ -33,7 +33,7 @@ from rucket.model.region_messages import (
     UploadRequest,
 )
 from rucket.ports.index import Table
-from rucket.ports.tasks import work_through
+from rucket.ports.tasks import for_each_concurrently
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.incoming import IncomingChanges, upload_name
@@ -60,8 +60,8 @@ if TYPE_CHECKING:
     from rucket.model.region_messages import Batch, SentChange
     from rucket.ports.blobs import ReadableBlobs
     from rucket.ports.index import IndexReader
-    from rucket.service.gateway import Gateway
-    from rucket.service.geo.outgoing import LargeVersion, Told
+    from rucket.service.gateway import ServiceContext
+    from rucket.service.geo.outgoing import LargeVersion, OutgoingBatch
     from rucket.service.geo.sending import Piece
     from rucket.state.changes import Change
 
@@ -128,10 +128,10 @@ class RestoreReport:
     problems: list[str] = field(default_factory=list)
 
 
-class _TellerOfBackup(OutgoingChanges):
+class _BackupChanges(OutgoingChanges):
     """Reads the changes from a backup. A missing master key aborts the restore."""
 
-    def __init__(self, source: RestoreSource, gateway: Gateway) -> None:
+    def __init__(self, source: RestoreSource, gateway: ServiceContext) -> None:
         super().__init__("", source.index, source.blobs, gateway.encryption, source.sealing_key)
         self.problems: list[str] = []
 
@@ -150,13 +150,13 @@ class Restore:
     """
 
     def __init__(
-        self, gateway: Gateway, source: RestoreSource, progress: Callable[[int], None]
+        self, gateway: ServiceContext, source: RestoreSource, progress: Callable[[int], None]
     ) -> None:
         self._gateway = gateway
         self._source = source
         self._progress = progress
         self._hearing = IncomingChanges(gateway)
-        self._teller = _TellerOfBackup(source, gateway)
+        self._teller = _BackupChanges(source, gateway)
         self._report = RestoreReport()
 
     async def run(self) -> RestoreReport:
@@ -256,27 +256,29 @@ class Restore:
             sent = await self._with_bytes(told, small)
             await self._take(msgspec.structs.replace(told.batch, changes=tuple(sent)))
             large = [told.alone(place) for place in {*range(len(told.contents))} - {*small}]
-            await work_through(self._gateway.tasks, large, self._restore_large, _LARGE_AT_ONCE)
+            await for_each_concurrently(
+                self._gateway.tasks, large, self._restore_large, _LARGE_AT_ONCE
+            )
             report.problems += teller.problems
             report.left_out_count += len(teller.problems)
             teller.problems.clear()
             self._progress(report.version_count)
             changes = changes[told.change_count :]
 
-    def _tell(self, changes: Sequence[Change]) -> Told:
+    def _tell(self, changes: Sequence[Change]) -> OutgoingBatch:
         return self._teller.tell(changes, with_data=False)
 
-    async def _with_bytes(self, told: Told, places: Sequence[int]) -> list[SentChange]:
+    async def _with_bytes(self, told: OutgoingBatch, places: Sequence[int]) -> list[SentChange]:
         """Returns the selected changes of a batch with their data, omitting unreadable versions."""
         found: dict[int, SentChange | None] = {}
 
         async def read(place: int) -> None:
             found[place] = await self._read(told, place)
 
-        await work_through(self._gateway.tasks, places, read, _SMALL_AT_ONCE)
+        await for_each_concurrently(self._gateway.tasks, places, read, _SMALL_AT_ONCE)
         return [each for place in places if (each := found[place]) is not None]
 
-    async def _read(self, told: Told, place: int) -> SentChange | None:
+    async def _read(self, told: OutgoingBatch, place: int) -> SentChange | None:
         sent, content = told.batch.changes[place], told.contents[place]
         if content is None or not isinstance(sent, SentVersion):
             return sent
@@ -316,7 +318,7 @@ class Restore:
             await take_piece(gateway, name, state.upload_id, number, data)
 
         try:
-            await work_through(gateway.tasks, lacking, restore_piece, _PIECES_AT_ONCE)
+            await for_each_concurrently(gateway.tasks, lacking, restore_piece, _PIECES_AT_ONCE)
         except CorruptionError as error:
             self._leave_out(batch, sent, error)
             place = TRANSFERS_ID, name, state.upload_id

@@ -24,9 +24,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rucket.model.records import Content, ObjectMetadata, StreamPosition
-    from rucket.ports.regions import OtherRegion
+    from rucket.ports.regions import PeerRegion
     from rucket.ports.tasks import Task, Tasks
-    from rucket.service.geo.outgoing import LargeVersion, OutgoingChanges, Told
+    from rucket.service.geo.outgoing import LargeVersion, OutgoingBatch, OutgoingChanges
 
 AT_ONCE: Final = 3
 WAITING_MAX: Final = 1000
@@ -59,7 +59,7 @@ def pieces_of(content: Content) -> Iterator[Piece]:
 async def send_pieces(
     tasks: Tasks,
     outgoing: OutgoingChanges,
-    other: OtherRegion,
+    other: PeerRegion,
     metadata: ObjectMetadata,
     content: Content,
     sender: str = "",
@@ -76,7 +76,7 @@ async def send_pieces(
 
 
 async def send_in_pieces(
-    tasks: Tasks, outgoing: OutgoingChanges, other: OtherRegion, version: LargeVersion
+    tasks: Tasks, outgoing: OutgoingChanges, other: PeerRegion, version: LargeVersion
 ) -> None:
     """Sends a version in pieces, skipping pieces that have already arrived.
 
@@ -103,7 +103,7 @@ class _Upload(NamedTuple):
 class Uploads:
     """Manages the transfers of versions that are sent in pieces."""
 
-    def __init__(self, tasks: Tasks, outgoing: OutgoingChanges, other: OtherRegion) -> None:
+    def __init__(self, tasks: Tasks, outgoing: OutgoingChanges, other: PeerRegion) -> None:
         self._tasks = tasks
         self._outgoing = outgoing
         self._other = other
@@ -126,7 +126,7 @@ class Uploads:
         if error is not None:
             raise error
 
-    async def add(self, told: Told, place: int, position: StreamPosition) -> None:
+    async def add(self, told: OutgoingBatch, place: int, position: StreamPosition) -> None:
         """Queues the transfer of a version that was sent without data. Waits if the queue is full.
 
         Args:

@@ -30,8 +30,8 @@ if TYPE_CHECKING:
 
     from rucket.model.records import StreamPosition
     from rucket.ports.index import ReadSnapshot
-    from rucket.ports.log import LogOfNode
-    from rucket.service.gateway import Gateway
+    from rucket.ports.log import LogReader
+    from rucket.service.gateway import ServiceContext
 
 _COUNTED_MAX: Final = 10_000
 _READ_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
@@ -75,12 +75,12 @@ class GeoView(msgspec.Struct, frozen=True):
     regions: tuple[OtherRegionView, ...]
 
 
-async def view_regions(gateway: Gateway) -> GeoView:
+async def view_regions(gateway: ServiceContext) -> GeoView:
     """Returns the replication status of this region and of each other region."""
     return await gateway.tasks.run_blocking(_view, gateway)
 
 
-def _view(gateway: Gateway) -> GeoView:
+def _view(gateway: ServiceContext) -> GeoView:
     assert gateway.patient_index is not None, "every gateway process has one"
     assert gateway.open_log is not None, "likewise"
     seen = gateway.patient_index.read(partial(_look, gateway.settings.other_regions))
@@ -114,7 +114,7 @@ def _look(names: Sequence[str], snapshot: ReadSnapshot) -> _Seen:
     return _Seen(applied, bool(joined_as(snapshot)), len(conflicts), streams)
 
 
-def _describe(gateway: Gateway, seen: _Seen, log: LogOfNode) -> GeoView:
+def _describe(gateway: ServiceContext, seen: _Seen, log: LogReader) -> GeoView:
     now_ms = gateway.clock.wall_ms()
     regions = []
     for name, (position, state, filled_since_hlc) in seen.streams.items():
@@ -137,7 +137,7 @@ def _describe(gateway: Gateway, seen: _Seen, log: LogOfNode) -> GeoView:
     return GeoView(gateway.settings.region, seen.is_joined, seen.conflict_count, tuple(regions))
 
 
-def _waiting(log: LogOfNode, position: StreamPosition | None, applied: int) -> tuple[int, int, int]:
+def _waiting(log: LogReader, position: StreamPosition | None, applied: int) -> tuple[int, int, int]:
     """Returns the number, size and oldest time of undelivered changes. Large backlogs are
     estimated.
     """

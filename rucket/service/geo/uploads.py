@@ -24,11 +24,11 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.model.region_messages import UploadRequest
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.service.s3.ingest import Digest, Hasher
 
 
-async def open_upload(gateway: Gateway, request: UploadRequest) -> UploadState:
+async def open_upload(gateway: ServiceContext, request: UploadRequest) -> UploadState:
     """Opens or resumes the transfer of a version, and returns the pieces already received."""
     name = upload_name(request.metadata)
     with gateway.index.snapshot() as snapshot:
@@ -58,7 +58,7 @@ async def open_upload(gateway: Gateway, request: UploadRequest) -> UploadState:
 
 
 async def take_piece(
-    gateway: Gateway, name: str, upload_id: bytes, number: int, data: bytes
+    gateway: ServiceContext, name: str, upload_id: bytes, number: int, data: bytes
 ) -> bool:
     """Durably stores a piece. Returns False if the transfer has ended."""
     upload = gateway.index.read(

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
 
 
-def told_from_here(snapshot: Snapshot, others: Sequence[str]) -> dict[str, int]:
+def replicated_from_region(snapshot: Snapshot, others: Sequence[str]) -> dict[str, int]:
     """Returns, per region, the timestamp up to which it has received all local changes.
 
     Regions in a full sync are omitted.
@@ -40,9 +40,9 @@ def told_from_here(snapshot: Snapshot, others: Sequence[str]) -> dict[str, int]:
     return found
 
 
-def told_by_all(snapshot: Snapshot, others: Sequence[str]) -> int:
+def replicated_by_all(snapshot: Snapshot, others: Sequence[str]) -> int:
     """Returns the timestamp up to which all regions have replicated everything, or 0 if unknown."""
-    told = [told_from_here(snapshot, others)]
+    told = [replicated_from_region(snapshot, others)]
     for name in others:
         note = stream_note(snapshot, STREAM_PREFIX + name, TOLD_KEY)
         told.append({} if note is None else msgspec.msgpack.decode(note, type=dict[str, int]))

@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from rucket.model.entities import EntityKey
     from rucket.ports.index import Snapshot
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 ACCESS_KEYS_MAX: Final = 2
 
@@ -80,13 +80,13 @@ class UserPage(NamedTuple):
     next_after: str | None
 
 
-def find_below(gateway: Gateway, account_id: str, name: str) -> User | None:
+def find_iam_user(gateway: ServiceContext, account_id: str, name: str) -> User | None:
     """Looks up an account's IAM user by name."""
     return gateway.index.read(lambda snapshot: find_user(snapshot, name_below(account_id, name)))
 
 
-async def list_below(
-    gateway: Gateway, account_id: str, *, path_prefix: str, after: str, limit: int
+async def list_iam_users(
+    gateway: ServiceContext, account_id: str, *, path_prefix: str, after: str, limit: int
 ) -> UserPage:
     """Lists up to `limit` IAM users after `after` whose paths start with `path_prefix`."""
     prefix = f"{account_id}/".encode()
@@ -105,7 +105,9 @@ async def list_below(
         await gateway.tasks.sleep(0)
 
 
-async def create_below(gateway: Gateway, requester: Requester, name: str, path: str) -> User:
+async def create_iam_user(
+    gateway: ServiceContext, requester: Requester, name: str, path: str
+) -> User:
     """Creates an IAM user without any permissions in the requester's account.
 
     Raises:
@@ -131,7 +133,7 @@ async def create_below(gateway: Gateway, requester: Requester, name: str, path: 
     return gateway.index.read(lambda snapshot: find_user(snapshot, user.name)) or user
 
 
-async def delete_below(gateway: Gateway, user: User) -> None:
+async def delete_iam_user(gateway: ServiceContext, user: User) -> None:
     """Deletes an IAM user, who must have no access keys or policies.
 
     Raises:
@@ -147,14 +149,14 @@ async def delete_below(gateway: Gateway, user: User) -> None:
         raise NoSuchEntity from error
 
 
-async def move_below(gateway: Gateway, user: User, path: str) -> None:
+async def move_iam_user(gateway: ServiceContext, user: User, path: str) -> None:
     """Changes the path of an IAM user."""
     _check("NewPath", path, _PATH)
     await _change(gateway, user, lambda iam: msgspec.structs.replace(iam, path=path))
 
 
 # --- Policies
-async def put_policy(gateway: Gateway, user: User, name: str, document: bytes) -> None:
+async def put_policy(gateway: ServiceContext, user: User, name: str, document: bytes) -> None:
     """Adds or replaces an inline policy, which takes effect with the next request.
 
     Raises:
@@ -180,7 +182,7 @@ async def put_policy(gateway: Gateway, user: User, name: str, document: bytes) -
     await _change(gateway, user, with_policy, [INLINE_POLICY.key(user.canonical_id, name)])
 
 
-async def delete_policy(gateway: Gateway, user: User, name: str) -> None:
+async def delete_policy(gateway: ServiceContext, user: User, name: str) -> None:
     """Deletes an inline policy.
 
     Raises:
@@ -196,7 +198,7 @@ async def delete_policy(gateway: Gateway, user: User, name: str) -> None:
     await _change(gateway, user, without_policy)
 
 
-async def attach_policy(gateway: Gateway, user: User, arn: str) -> None:
+async def attach_policy(gateway: ServiceContext, user: User, arn: str) -> None:
     """Attaches a managed policy to a user.
 
     Raises:
@@ -212,7 +214,7 @@ async def attach_policy(gateway: Gateway, user: User, arn: str) -> None:
     await _change(gateway, user, with_policy)
 
 
-async def detach_policy(gateway: Gateway, user: User, arn: str) -> None:
+async def detach_policy(gateway: ServiceContext, user: User, arn: str) -> None:
     """Detaches a managed policy from a user.
 
     Raises:
@@ -229,7 +231,7 @@ async def detach_policy(gateway: Gateway, user: User, arn: str) -> None:
 
 
 # --- Access keys
-def access_keys_of(gateway: Gateway, user: User) -> list[AccessKey]:
+def access_keys_of(gateway: ServiceContext, user: User) -> list[AccessKey]:
     """Returns the access keys of a user, ordered by ID."""
     prefix = access_key_attribute(user.name)
     with gateway.index.snapshot() as snapshot:
@@ -240,7 +242,7 @@ def access_keys_of(gateway: Gateway, user: User) -> list[AccessKey]:
     return [ACCESS_KEY.decode(value) for value in found if value is not None]
 
 
-async def add_access_key(gateway: Gateway, user: User) -> NewAccessKey:
+async def add_access_key(gateway: ServiceContext, user: User) -> NewAccessKey:
     """Creates an access key for a user.
 
     Raises:
@@ -257,7 +259,7 @@ async def add_access_key(gateway: Gateway, user: User) -> NewAccessKey:
 
 
 async def switch_access_key(
-    gateway: Gateway, user: User, access_key_id: str, *, is_active: bool
+    gateway: ServiceContext, user: User, access_key_id: str, *, is_active: bool
 ) -> None:
     """Activates or deactivates an access key.
 
@@ -275,7 +277,7 @@ async def switch_access_key(
     await _change(gateway, user, switched, restated)
 
 
-async def remove_access_key(gateway: Gateway, user: User, access_key_id: str) -> None:
+async def remove_access_key(gateway: ServiceContext, user: User, access_key_id: str) -> None:
     """Deletes an access key.
 
     Raises:
@@ -293,7 +295,7 @@ async def remove_access_key(gateway: Gateway, user: User, access_key_id: str) ->
         await _change(gateway, user, without_key)
 
 
-def _check_has_key(gateway: Gateway, user: User, access_key_id: str) -> None:
+def _check_has_key(gateway: ServiceContext, user: User, access_key_id: str) -> None:
     found = gateway.index.read(lambda snapshot: find_access_key(snapshot, access_key_id))
     if found is None or found.user_name != user.name:
         raise NoSuchEntity(f"The Access Key with id {access_key_id} cannot be found.")
@@ -301,7 +303,7 @@ def _check_has_key(gateway: Gateway, user: User, access_key_id: str) -> None:
 
 # --- Shared helpers
 async def _change(
-    gateway: Gateway,
+    gateway: ServiceContext,
     user: User,
     edit: Callable[[IamUser], IamUser],
     restated: Collection[EntityKey] = (),
@@ -328,7 +330,7 @@ async def _change(
     raise ConcurrentModification
 
 
-def _is_root(gateway: Gateway, snapshot: Snapshot, requester: Requester, name: str) -> bool:
+def _is_root(gateway: ServiceContext, snapshot: Snapshot, requester: Requester, name: str) -> bool:
     """Returns whether the root user has this name, which would make policies ambiguous."""
     canonical_id = requester.canonical_id
     names = [user.name for user in gateway.settings.users if user.canonical_id == canonical_id]
@@ -336,7 +338,7 @@ def _is_root(gateway: Gateway, snapshot: Snapshot, requester: Requester, name: s
     return name.lower() in [each.lower() for each in names]
 
 
-def _new_user_id(gateway: Gateway) -> str:
+def _new_user_id(gateway: ServiceContext) -> str:
     return "AIDA" + base64.b32encode(gateway.random.token_bytes(_USER_ID_RANDOM_BYTES)).decode()
 
 

@@ -48,7 +48,7 @@ if TYPE_CHECKING:
 
     from rucket.model.entities import EntityKey
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ConfiguredUser, Gateway
+    from rucket.service.gateway import ConfiguredUser, ServiceContext
 
 USERS_PER_SLICE = 500
 BUCKETS_NAMED_MAX = 10
@@ -105,7 +105,7 @@ class UserRequest:
     email: str = ""
 
 
-async def list_users(gateway: Gateway) -> list[UserView]:
+async def list_users(gateway: ServiceContext) -> list[UserView]:
     """Returns the configured users in configuration order, then the stored users by name."""
     views = [_configured_view(user) for user in gateway.settings.users]
     configured_names = {view.name for view in views}
@@ -122,7 +122,7 @@ async def list_users(gateway: Gateway) -> list[UserView]:
         await gateway.tasks.sleep(0)
 
 
-def get_user(gateway: Gateway, name: str) -> UserView:
+def get_user(gateway: ServiceContext, name: str) -> UserView:
     """Looks up a user by name.
 
     Raises:
@@ -136,7 +136,7 @@ def get_user(gateway: Gateway, name: str) -> UserView:
 
 
 async def create_user(
-    gateway: Gateway, request: UserRequest, access_key: NewAccessKey | None
+    gateway: ServiceContext, request: UserRequest, access_key: NewAccessKey | None
 ) -> UserView:
     """Creates a user and, optionally, a first access key.
 
@@ -167,7 +167,7 @@ async def create_user(
     return get_user(gateway, user.name)
 
 
-def _new_canonical_id(gateway: Gateway, name: str) -> str:
+def _new_canonical_id(gateway: ServiceContext, name: str) -> str:
     """Generates a canonical ID.
 
     With multiple regions, the ID is derived from the name, so that concurrent creations of the same
@@ -179,7 +179,7 @@ def _new_canonical_id(gateway: Gateway, name: str) -> str:
 
 
 async def update_user(
-    gateway: Gateway,
+    gateway: ServiceContext,
     name: str,
     display_name: str | None,
     email: str | None,
@@ -211,7 +211,7 @@ async def update_user(
 
 
 async def commit_user_change(
-    gateway: Gateway, before: User, after: User, restated: Collection[EntityKey] = ()
+    gateway: ServiceContext, before: User, after: User, restated: Collection[EntityKey] = ()
 ) -> bool:
     """Commits the facts in which two records differ, or the whole record before cluster version 4.
 
@@ -235,7 +235,7 @@ async def commit_user_change(
     return isinstance(committed_or_conflicted(await gateway.commits.commit(command)), Committed)
 
 
-async def delete_user(gateway: Gateway, name: str) -> None:
+async def delete_user(gateway: ServiceContext, name: str) -> None:
     """Deletes a user, the user's access keys, and the account's IAM users.
 
     Raises:
@@ -269,7 +269,7 @@ def _some_names(snapshot: Snapshot, prefix: bytes) -> list[str]:
     return [row_key.decode() for row_key, _ in rows]
 
 
-async def create_access_key(gateway: Gateway, name: str, access_key: NewAccessKey) -> None:
+async def create_access_key(gateway: ServiceContext, name: str, access_key: NewAccessKey) -> None:
     """Adds an access key to a user.
 
     Raises:
@@ -280,7 +280,7 @@ async def create_access_key(gateway: Gateway, name: str, access_key: NewAccessKe
     await commit_access_key(gateway, name, access_key)
 
 
-async def delete_access_key(gateway: Gateway, name: str, access_key_id: str) -> None:
+async def delete_access_key(gateway: ServiceContext, name: str, access_key_id: str) -> None:
     """Deletes an access key.
 
     Raises:
@@ -295,7 +295,7 @@ async def delete_access_key(gateway: Gateway, name: str, access_key_id: str) -> 
 
 
 def new_access_key(
-    gateway: Gateway, access_key_id: str = "", secret_access_key: str = ""
+    gateway: ServiceContext, access_key_id: str = "", secret_access_key: str = ""
 ) -> NewAccessKey:
     """Builds an access key, generating random values for the fields that are not given."""
     identifier = gateway.random.token_bytes(_ACCESS_KEY_RANDOM_BYTES)
@@ -307,7 +307,7 @@ def new_access_key(
     )
 
 
-async def commit_access_key(gateway: Gateway, name: str, access_key: NewAccessKey) -> None:
+async def commit_access_key(gateway: ServiceContext, name: str, access_key: NewAccessKey) -> None:
     """Commits an access key for a user, with the secret encrypted.
 
     Raises:
@@ -320,7 +320,7 @@ async def commit_access_key(gateway: Gateway, name: str, access_key: NewAccessKe
     committed(await gateway.commits.commit(PutAccessKey(new_commit_id(gateway), row)))
 
 
-def _check_user(gateway: Gateway, user: User) -> None:
+def _check_user(gateway: ServiceContext, user: User) -> None:
     for attribute in ("name", "canonical_id", "display_name", "email"):
         text: str = getattr(user, attribute)
         if text or attribute != "email":
@@ -338,7 +338,7 @@ def _check_user(gateway: Gateway, user: User) -> None:
                 )
 
 
-def _check_access_key(gateway: Gateway, access_key: NewAccessKey) -> None:
+def _check_access_key(gateway: ServiceContext, access_key: NewAccessKey) -> None:
     _check_text("access_key_id", access_key.access_key_id)
     _check_text("secret_access_key", access_key.secret_access_key)
     with gateway.index.snapshot() as snapshot:
@@ -355,11 +355,11 @@ def _check_text(name: str, text: str) -> None:
         raise InvalidArgument(f"{name} must match {_TEXTS[name].pattern}", ArgumentName=name)
 
 
-def _configured_user(gateway: Gateway, name: str) -> ConfiguredUser | None:
+def _configured_user(gateway: ServiceContext, name: str) -> ConfiguredUser | None:
     return next((user for user in gateway.settings.users if user.name == name), None)
 
 
-def _refuse_configured(gateway: Gateway, name: str) -> None:
+def _refuse_configured(gateway: ServiceContext, name: str) -> None:
     if _configured_user(gateway, name) is not None:
         raise UserFromConfig
 

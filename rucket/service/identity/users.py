@@ -22,7 +22,7 @@ from rucket.state.rows import find_access_key, find_user, find_user_name
 if TYPE_CHECKING:
     from rucket.model.records import AccessKey, IamUser
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ConfiguredUser, Gateway, ServiceSettings
+    from rucket.service.gateway import ConfiguredUser, ServiceContext, ServiceSettings
 
 ACCOUNT_ID_LENGTH = 12
 _ACCOUNTS_PER_HALF = 10**12 // 2
@@ -36,7 +36,7 @@ class Credentials:
     secret_access_key: str = field(repr=False)
 
 
-def find_credentials(gateway: Gateway, access_key_id: str) -> Credentials | None:
+def find_credentials(gateway: ServiceContext, access_key_id: str) -> Credentials | None:
     """Returns the credentials of an access key, or None if the key is unknown or inactive.
 
     Raises:
@@ -77,7 +77,7 @@ def _configured_credentials(settings: ServiceSettings) -> dict[str, Credentials]
     }
 
 
-def find_requester(gateway: Gateway, name: str) -> Requester | None:
+def find_requester(gateway: ServiceContext, name: str) -> Requester | None:
     """Returns the named user as a requester, or None. IAM users are named ``123456789012/name``."""
     for configured in gateway.settings.users:
         if configured.name == name:

@@ -50,9 +50,9 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
     from rucket.ports.index import Snapshot
     from rucket.service.authorization.decision import Access
-    from rucket.service.authorization.policy_conditions import Known
+    from rucket.service.authorization.policy_conditions import ConditionContext
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import Gateway, ServiceSettings
+    from rucket.service.gateway import ServiceContext, ServiceSettings
     from rucket.service.s3.new_objects import RequestedAcl
 
 BUCKETS_PER_SLICE = 500
@@ -117,13 +117,13 @@ def authorized_bucket(snapshot: Snapshot, access: Access, name: str) -> BucketIn
     return bucket
 
 
-def head_bucket(gateway: Gateway, access: Access, name: str) -> BucketInfo:
+def head_bucket(gateway: ServiceContext, access: Access, name: str) -> BucketInfo:
     """Like `authorized_bucket`, but takes its own snapshot."""
     return gateway.index.read(lambda snapshot: authorized_bucket(snapshot, access, name))
 
 
 async def create_bucket(
-    gateway: Gateway,
+    gateway: ServiceContext,
     requester: Requester,
     name: str,
     location_constraint: str,
@@ -132,7 +132,7 @@ async def create_bucket(
     object_ownership: str = "",
     is_locked: bool = False,
     tagging: Tagging | None = None,
-    known: Known = NOTHING_KNOWN,
+    known: ConditionContext = NOTHING_KNOWN,
 ) -> None:
     """Creates a bucket owned by `requester`.
 
@@ -226,7 +226,7 @@ def _creating_actions(
     return actions
 
 
-async def delete_bucket(gateway: Gateway, access: Access, name: str) -> None:
+async def delete_bucket(gateway: ServiceContext, access: Access, name: str) -> None:
     """Deletes an empty bucket and aborts its incomplete uploads.
 
     Raises:
@@ -242,7 +242,7 @@ async def delete_bucket(gateway: Gateway, access: Access, name: str) -> None:
 
 
 async def put_configuration(
-    gateway: Gateway, bucket: BucketInfo, configuration: str, document: bytes | None
+    gateway: ServiceContext, bucket: BucketInfo, configuration: str, document: bytes | None
 ) -> None:
     """Sets a configuration document, or deletes it if `document` is None. Durable on return.
 
@@ -264,7 +264,7 @@ async def put_configuration(
     committed(await gateway.commits.commit(command))
 
 
-async def put_versioning(gateway: Gateway, bucket: BucketInfo, versioning: str) -> None:
+async def put_versioning(gateway: ServiceContext, bucket: BucketInfo, versioning: str) -> None:
     """Enables or suspends versioning on a bucket. Durable on return.
 
     Raises:
@@ -280,7 +280,7 @@ async def put_versioning(gateway: Gateway, bucket: BucketInfo, versioning: str) 
     committed(await gateway.commits.commit(command))
 
 
-def location_constraint_of(gateway: Gateway, bucket: BucketInfo) -> str:
+def location_constraint_of(gateway: ServiceContext, bucket: BucketInfo) -> str:
     """Returns the location that GetBucketLocation reports.
 
     This is the location given at creation, or else the region. As in S3, us-east-1 is reported as
@@ -295,14 +295,14 @@ def location_constraint_of(gateway: Gateway, bucket: BucketInfo) -> str:
 
 
 async def list_buckets(
-    gateway: Gateway,
+    gateway: ServiceContext,
     requester: Requester,
     *,
     prefix: str,
     region: str,
     after: str,
     limit: int,
-    known: Known = NOTHING_KNOWN,
+    known: ConditionContext = NOTHING_KNOWN,
 ) -> BucketPage:
     """Lists up to `limit` buckets of `requester` in `region` whose names start with `prefix`.
 
@@ -332,7 +332,7 @@ async def list_buckets(
         await gateway.tasks.sleep(0)
 
 
-async def every_bucket(gateway: Gateway) -> AsyncIterator[BucketInfo]:
+async def every_bucket(gateway: ServiceContext) -> AsyncIterator[BucketInfo]:
     """Yields all buckets, ordered by name."""
     start = b""
     while True:

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from rucket.model.records import BucketInfo, VersionName
     from rucket.ports.blobs import BlobReader, Blobs, BlobWriter
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 UNNAMED_S_MAX: Final = 10 * 60.0
 """Copies are committed at this interval, before they could look like orphans
@@ -37,7 +37,7 @@ _PIECE_SIZE_BYTES: Final = 1024 * 1024
 
 
 async def move_to_class(
-    gateway: Gateway, bucket: BucketInfo, key: str, version: VersionName, storage_class: str
+    gateway: ServiceContext, bucket: BucketInfo, key: str, version: VersionName, storage_class: str
 ) -> None:
     """Moves a version to another storage class. Durable on return.
 
@@ -74,7 +74,7 @@ async def move_to_class(
 
 
 async def _commit(
-    gateway: Gateway,
+    gateway: ServiceContext,
     place: tuple[int, str, VersionName],
     expected: Content,
     content: Content,
@@ -90,7 +90,7 @@ async def _commit(
 
 
 def _explain_missing(
-    gateway: Gateway, place: tuple[int, str, VersionName], content: Content, error: Exception
+    gateway: ServiceContext, place: tuple[int, str, VersionName], content: Content, error: Exception
 ) -> NoReturn:
     """Raises a conflict if a missing blob was replaced or deleted, and a corruption error
     otherwise.
@@ -105,7 +105,7 @@ def _explain_missing(
 
 
 async def copy_extent(
-    gateway: Gateway,
+    gateway: ServiceContext,
     extent: Extent,
     storage_class: str,
     pause_after: Callable[[int], float] = lambda _: 0.0,
@@ -134,7 +134,9 @@ async def copy_extent(
     return Extent(copy.blob_id, extent.size_bytes)
 
 
-async def _give_up(gateway: Gateway, copy: _ExtentCopy, work: BlockingWork[int] | None) -> None:
+async def _give_up(
+    gateway: ServiceContext, copy: _ExtentCopy, work: BlockingWork[int] | None
+) -> None:
     if work is not None:
         await work.ended()
     await gateway.tasks.run_blocking(copy.discard)

@@ -56,7 +56,7 @@ if TYPE_CHECKING:
     from rucket.ports.blobs import Blobs
     from rucket.ports.index import Snapshot
     from rucket.service.encryption.object_encryption import ObjectEncryption
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.service.s3.ingest import Hasher, Ingested
     from rucket.service.s3.multipart import UploadName
 
@@ -115,7 +115,7 @@ class PartPlan:
 
 
 async def copy_object(
-    gateway: Gateway,
+    gateway: ServiceContext,
     find_source: FindSource,
     bucket: BucketInfo,
     key: str,
@@ -243,14 +243,14 @@ def is_placed_for(blobs: Blobs, content: Content, storage_class: str) -> bool:
     )
 
 
-async def _commit(gateway: Gateway, command: Record, ingested: Ingested | None) -> Record:
+async def _commit(gateway: ServiceContext, command: Record, ingested: Ingested | None) -> Record:
     if ingested is None:
         return await commit_to_bucket(gateway, command)
     return await commit_new_blobs(gateway, command, ingested.content)
 
 
 async def copy_part(
-    gateway: Gateway,
+    gateway: ServiceContext,
     find_source: FindSource,
     plan: PartPlan,
     encryption: ObjectEncryption | None = None,
@@ -345,7 +345,7 @@ def _described_already(source: ObjectMetadata, span: ByteSpan, algorithm: str) -
 class _SourceReader:
     """Reads copy sources. A blob that is missing twice is reported as corruption, not as a race."""
 
-    def __init__(self, gateway: Gateway, encryption: ObjectEncryption) -> None:
+    def __init__(self, gateway: ServiceContext, encryption: ObjectEncryption) -> None:
         self.gateway = gateway
         self.encryption = encryption
         self._names_missed: set[bytes] = set()

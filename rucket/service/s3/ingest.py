@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
     from rucket.ports.random import Random
     from rucket.service.encryption.chunks import StreamSealer
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.service.upload_memory import UploadMemory
 
 C = TypeVar("C", bound="Record")
@@ -141,7 +141,7 @@ class Ingested(msgspec.Struct, frozen=True):
 
 
 async def ingest(
-    gateway: Gateway,
+    gateway: ServiceContext,
     payload: Payload,
     storage_class: str,
     *,
@@ -186,13 +186,13 @@ async def ingest(
     return Ingested(content, size_bytes, payload.md5.digest())
 
 
-def applied_hlc(gateway: Gateway) -> int:
+def applied_hlc(gateway: ServiceContext) -> int:
     """Returns the timestamp of the newest applied command. Call this before creating a blob."""
     with gateway.index.snapshot() as snapshot:
         return applied_position(snapshot)[1]
 
 
-async def store_small_blob(gateway: Gateway, storage_class: str, data: Buffer) -> BlobId:
+async def store_small_blob(gateway: ServiceContext, storage_class: str, data: Buffer) -> BlobId:
     """Stores a new blob, which the caller must commit or discard. See `BlobBatcher.store`."""
     begun_hlc = applied_hlc(gateway)
     blob_id = await gateway.blob_batcher.store(storage_class, data)
@@ -200,7 +200,7 @@ async def store_small_blob(gateway: Gateway, storage_class: str, data: Buffer) -
     return blob_id
 
 
-async def commit_new_blobs(gateway: Gateway, command: Record, content: Content) -> Record:
+async def commit_new_blobs(gateway: ServiceContext, command: Record, content: Content) -> Record:
     """Commits a command that references the new blobs in `content` or has inline data.
 
     If the commit certainly failed, the blobs are deleted. If the outcome is unknown, for example
@@ -231,7 +231,7 @@ async def commit_new_blobs(gateway: Gateway, command: Record, content: Content) 
 
 
 @contextmanager
-def committing(gateway: Gateway, command: C, content: Content) -> Iterator[C]:
+def committing(gateway: ServiceContext, command: C, content: Content) -> Iterator[C]:
     """Yields the command with the age of the new blobs in `content`, for the caller to commit.
 
     After the block, the blobs may be referenced, so `discard` no longer deletes them.
@@ -244,14 +244,14 @@ def committing(gateway: Gateway, command: C, content: Content) -> Iterator[C]:
         gateway.new_blobs.take(blob_ids)
 
 
-async def discard(gateway: Gateway, content: Content) -> None:
+async def discard(gateway: ServiceContext, content: Content) -> None:
     """Deletes new blobs of this process that no command references or ever will."""
     blob_ids = gateway.new_blobs.take(_blob_ids(content))
     if blob_ids:
         await _removed(_discard(gateway, blob_ids))
 
 
-async def _discard(gateway: Gateway, blob_ids: Sequence[BlobId]) -> None:
+async def _discard(gateway: ServiceContext, blob_ids: Sequence[BlobId]) -> None:
     with gateway.index.snapshot() as snapshot:
         permit = removal.permit_uncommitted(snapshot, blob_ids)
     for device, part in permit.by_device(gateway.blobs.device_of).items():
@@ -274,7 +274,7 @@ async def _removed(removing: Awaitable[None]) -> None:
         _logger.warning("cannot remove an orphaned blob now: %s", error)
 
 
-def _check_size(gateway: Gateway, size_bytes: int) -> None:
+def _check_size(gateway: ServiceContext, size_bytes: int) -> None:
     size_bytes_max = gateway.settings.body_size_bytes_max
     if size_bytes > size_bytes_max:
         raise EntityTooLarge(ProposedSize=str(size_bytes), MaxSizeAllowed=str(size_bytes_max))
@@ -312,7 +312,7 @@ async def _gather(
 
 
 async def _ingest_blob(
-    gateway: Gateway, payload: Payload, sink: _BlobSink, buffer: bytearray, *, is_last: bool
+    gateway: ServiceContext, payload: Payload, sink: _BlobSink, buffer: bytearray, *, is_last: bool
 ) -> tuple[BlobId, int]:
     """Streams the body into a blob. Returns the blob ID and the body size."""
     memory = gateway.upload_memory
@@ -350,7 +350,7 @@ async def _ingest_blob(
 
 
 def _begin(
-    gateway: Gateway, sink: _BlobSink, buffer: bytearray, *, is_last: bool
+    gateway: ServiceContext, sink: _BlobSink, buffer: bytearray, *, is_last: bool
 ) -> list[BlockingWork[None]]:
     """Starts processing a buffer. All earlier buffers must be finished."""
     tasks = gateway.tasks
@@ -368,7 +368,7 @@ async def _done(works: Sequence[BlockingWork[None]]) -> None:
 
 
 async def _abort(
-    gateway: Gateway,
+    gateway: ServiceContext,
     sink: _BlobSink,
     works: Sequence[BlockingWork[None]],
     held: Sequence[int],

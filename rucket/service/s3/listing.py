@@ -25,7 +25,7 @@ from rucket.state.rows import OBJECT_SUMMARY, bucket_prefix, prefix_end
 if TYPE_CHECKING:
     from rucket.model.records import ObjectSummary
     from rucket.ports.index import ReadSnapshot, Row
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 ROWS_PER_SNAPSHOT_MAX = 1001  # A full page, plus a row to detect truncation.
 _ROWS_TO_LEARN_FROM = 32
@@ -76,7 +76,7 @@ class ListingQuery:
     limit: int = 1000
 
 
-async def list_objects(gateway: Gateway, query: ListingQuery) -> ObjectPage:
+async def list_objects(gateway: ServiceContext, query: ListingQuery) -> ObjectPage:
     """Returns a page of a bucket's objects."""
     scan = _PageScan(query)
     if query.limit == 0:

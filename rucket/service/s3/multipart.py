@@ -63,7 +63,7 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, Checksum, ObjectMetadata
     from rucket.ports.index import Snapshot
     from rucket.service.encryption.object_encryption import ObjectEncryption
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.service.s3.ingest import ChecksummedPayload
 
 PART_NUMBER_MAX = 10_000
@@ -129,7 +129,7 @@ def parse_upload_id(text: str) -> bytes:
 
 
 async def create_upload(
-    gateway: Gateway,
+    gateway: ServiceContext,
     bucket: BucketInfo,
     key: str,
     template: ObjectMetadata,
@@ -185,7 +185,7 @@ def pending_upload(snapshot: Snapshot, name: UploadName) -> MultipartUpload:
 
 
 async def put_part(
-    gateway: Gateway,
+    gateway: ServiceContext,
     name: UploadName,
     part_number: int,
     payload: ChecksummedPayload,
@@ -220,7 +220,7 @@ async def put_part(
 
 
 def put_part_command(
-    gateway: Gateway, name: UploadName, part_number: int, part: Part, content: Content
+    gateway: ServiceContext, name: UploadName, part_number: int, part: Part, content: Content
 ) -> PutPart:
     """Builds the command that adds a part."""
     return PutPart(
@@ -234,7 +234,7 @@ def put_part_command(
     )
 
 
-async def abort_upload(gateway: Gateway, name: UploadName) -> None:
+async def abort_upload(gateway: ServiceContext, name: UploadName) -> None:
     """Aborts an upload and releases its parts.
 
     Raises:
@@ -250,7 +250,7 @@ async def abort_upload(gateway: Gateway, name: UploadName) -> None:
 
 
 async def complete_upload(
-    gateway: Gateway,
+    gateway: ServiceContext,
     name: UploadName,
     requested: Sequence[RequestedPart],
     condition: WriteCondition,
@@ -368,7 +368,7 @@ def _last_of_each_number(requested: Sequence[RequestedPart]) -> list[RequestedPa
 
 
 async def _find_parts(
-    gateway: Gateway,
+    gateway: ServiceContext,
     name: UploadName,
     requested: Sequence[RequestedPart],
     upload: MultipartUpload,

@@ -46,7 +46,7 @@ from rucket.state.object_lock import TELLS_RELEASED_HOLDS
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 BUCKET_OWNER_FULL_CONTROL = "bucket-owner-full-control"
 REPLICA_FROM_ELSEWHERE = ReplicationStatus(REPLICA)
@@ -97,7 +97,10 @@ class ObjectDescription(msgspec.Struct, frozen=True):
 
 
 def new_metadata(
-    gateway: Gateway, bucket: BucketInfo, requester: Requester, description: ObjectDescription
+    gateway: ServiceContext,
+    bucket: BucketInfo,
+    requester: Requester,
+    description: ObjectDescription,
 ) -> ObjectMetadata:
     """Builds the metadata of a new object.
 
@@ -130,7 +133,7 @@ def new_metadata(
     )
 
 
-def tells_released_holds(gateway: Gateway) -> bool:
+def tells_released_holds(gateway: ServiceContext) -> bool:
     """Returns whether the cluster version records that a version has had a legal hold."""
     return gateway.index.read(cluster_version) >= TELLS_RELEASED_HOLDS
 
@@ -220,7 +223,7 @@ def _owner_id(bucket: BucketInfo, requester: Requester, acl: RequestedAcl) -> st
 
 
 def _retention(
-    gateway: Gateway, bucket: BucketInfo, requested: Retention | None
+    gateway: ServiceContext, bucket: BucketInfo, requested: Retention | None
 ) -> Retention | None:
     """Returns the requested retention of a new object, or else the bucket's default retention."""
     lock = find_configuration(bucket, OBJECT_LOCK, ObjectLockConfiguration)

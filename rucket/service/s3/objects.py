@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, Checksum, ReplicationStatus
     from rucket.ports.index import Snapshot
     from rucket.service.encryption.object_encryption import ObjectEncryption
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.service.s3.ingest import ChecksummedPayload
 
 OPEN_ATTEMPTS_MAX = 5
@@ -119,7 +119,7 @@ def modified_ms(metadata: ObjectMetadata) -> int:
 
 
 async def put_object(
-    gateway: Gateway,
+    gateway: ServiceContext,
     bucket: BucketInfo,
     key: str,
     metadata: ObjectMetadata,
@@ -186,7 +186,7 @@ async def put_object(
     )
 
 
-def _newest_version(gateway: Gateway, bucket: BucketInfo, key: str) -> ObjectMetadata | None:
+def _newest_version(gateway: ServiceContext, bucket: BucketInfo, key: str) -> ObjectMetadata | None:
     with gateway.index.snapshot() as snapshot:
         found = find_version(snapshot, bucket.bucket_id, key, None)
     return None if found is None else found[0]
@@ -200,7 +200,7 @@ def _unless_changed(newest: ObjectMetadata | None) -> WriteCondition:
 
 
 def replica_there(
-    gateway: Gateway, bucket: BucketInfo, key: str, origin: ReplicationStatus
+    gateway: ServiceContext, bucket: BucketInfo, key: str, origin: ReplicationStatus
 ) -> StoredObject | None:
     """Returns the newest version if it is the same replica that the sender is now retrying."""
     return _stored_before(bucket, _newest_version(gateway, bucket, key), origin)
@@ -231,7 +231,7 @@ def metadata_for_rules(
 
 
 async def open_object(
-    gateway: Gateway,
+    gateway: ServiceContext,
     find: Callable[[Snapshot], tuple[ObjectMetadata, Content]],
     select: Selection,
     encryption: ObjectEncryption | None = None,
@@ -268,7 +268,7 @@ async def open_object(
 
 
 async def _open_object(
-    gateway: Gateway,
+    gateway: ServiceContext,
     find: Callable[[Snapshot], tuple[ObjectMetadata, Content]],
     select: Selection,
     encryption: ObjectEncryption,
@@ -300,7 +300,9 @@ async def _open_object(
         return OpenObject(metadata, span, body)
 
 
-async def delete_object(gateway: Gateway, bucket: BucketInfo, deletion: Deletion) -> DeletedObject:
+async def delete_object(
+    gateway: ServiceContext, bucket: BucketInfo, deletion: Deletion
+) -> DeletedObject:
     """Deletes a specific version permanently, or deletes the current version.
 
     In a versioned bucket, deleting the current version adds a delete marker. Deleting a missing
@@ -337,8 +339,8 @@ async def delete_object(gateway: Gateway, bucket: BucketInfo, deletion: Deletion
     return DeletedObject(version_id, is_delete_marker=outcome.is_delete_marker)
 
 
-async def hide_as_elsewhere(
-    gateway: Gateway, bucket: BucketInfo, deletion: Deletion
+async def replicate_delete_marker(
+    gateway: ServiceContext, bucket: BucketInfo, deletion: Deletion
 ) -> DeletedObject:
     """Replicates a delete marker. Repeated requests add only a single marker.
 
@@ -360,7 +362,7 @@ async def hide_as_elsewhere(
 
 
 async def delete_objects(
-    gateway: Gateway, bucket: BucketInfo, deletions: Sequence[Deletion]
+    gateway: ServiceContext, bucket: BucketInfo, deletions: Sequence[Deletion]
 ) -> list[DeletedObject | S3Error]:
     """Deletes objects concurrently, so that the deletes share WAL syncs.
 
@@ -385,7 +387,7 @@ async def delete_objects(
 
 
 async def _deleted_or_error(
-    gateway: Gateway, bucket: BucketInfo, deletion: Deletion
+    gateway: ServiceContext, bucket: BucketInfo, deletion: Deletion
 ) -> DeletedObject | S3Error | OperatingError:
     try:
         return await delete_object(gateway, bucket, deletion)

@@ -23,7 +23,7 @@ from rucket.state.placement import placement_group
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 ATTEMPTS_MAX = 5
 
@@ -48,7 +48,7 @@ The flag permits a missing source, because the same request may already have suc
 
 
 async def rename_object(
-    gateway: Gateway, look: Look, source_key: str, key: str, token: str
+    gateway: ServiceContext, look: Look, source_key: str, key: str, token: str
 ) -> None:
     """Renames an object. Durable on return.
 

@@ -30,7 +30,7 @@ from rucket.state.rows import (
 if TYPE_CHECKING:
     from rucket.model.records import MultipartUpload, Part
     from rucket.ports.index import Row, Snapshot
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 _ROWS_PER_SNAPSHOT_MAX = 1000
 _ROWS_PER_SLICE_WITH_DELIMITER = 32
@@ -102,7 +102,7 @@ def list_parts(
     return upload, PartPage(parts, is_truncated=len(rows) > limit)
 
 
-async def list_uploads(gateway: Gateway, query: UploadQuery) -> UploadPage:
+async def list_uploads(gateway: ServiceContext, query: UploadQuery) -> UploadPage:
     """Returns a page of a bucket's incomplete uploads."""
     scan = _UploadScan(query)
     while not scan.is_complete:

@@ -30,7 +30,7 @@ from rucket.state.rows import (
 if TYPE_CHECKING:
     from rucket.model.records import ObjectMetadata
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 _ROWS_PER_SLICE = 1000
 _ROWS_PER_SLICE_WITH_DELIMITER = 32
@@ -81,7 +81,7 @@ class VersionPage:
     is_truncated: bool = False
 
 
-async def list_versions(gateway: Gateway, query: VersionQuery) -> VersionPage:
+async def list_versions(gateway: ServiceContext, query: VersionQuery) -> VersionPage:
     """Returns a page of a bucket's versions."""
     page = VersionPage()
     if query.limit == 0:

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, Content, ObjectMetadata, Record, VersionName
     from rucket.ports.index import Snapshot
     from rucket.service.authorization.decision import Access
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 ATTEMPTS_MAX = 5
 _ABOUT_NEWEST_VERSION = frozenset(
@@ -112,7 +112,7 @@ def _is_delete_marker(marker: ObjectMetadata) -> MethodNotAllowed:
     return refused
 
 
-async def commit_to_bucket(gateway: Gateway, command: Record) -> Record:
+async def commit_to_bucket(gateway: ServiceContext, command: Record) -> Record:
     """Commits a command, retrying if the bucket's versioning state has changed."""
     outcome = await gateway.commits.commit(command)
     for _ in range(ATTEMPTS_MAX):
@@ -141,7 +141,7 @@ def written_version_id(outcome: Committed) -> str | None:
 
 
 async def change_object(
-    gateway: Gateway,
+    gateway: ServiceContext,
     bucket: BucketInfo,
     key: str,
     version: VersionName | None,

@@ -13,7 +13,7 @@ import msgspec
 from rucket.model.records import Content
 from rucket.ports.index import Table
 from rucket.state.outcomes import Committed, Conflicted, Outcome
-from rucket.state.references import acquire, may_be_named
+from rucket.state.references import acquire, may_be_referenced
 from rucket.state.row_contents import WITH_ATTACHMENT
 from rucket.state.rows import CONFLICT, CONTENT
 
@@ -38,7 +38,7 @@ def move_extent(
     content = CONTENT.decode(attachment) if conflict is None else conflict.content
     count = content.extents.count(command.extent)
     added = Content(extents=(command.moved,) * count)
-    if not count or not may_be_named(added, transaction, is_shared=command.shares_blobs):
+    if not count or not may_be_referenced(added, transaction, is_shared=command.shares_blobs):
         return Conflicted()
     acquire(added, transaction)
     extents = tuple(

@@ -16,7 +16,7 @@ from rucket.model.records import BucketStatistics, CompletedUpload, Content, Par
 from rucket.ports.index import Table
 from rucket.state.object_versions import put_newest
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
-from rucket.state.references import acquire, all_in_use, may_be_named
+from rucket.state.references import acquire, all_in_use, may_be_referenced
 from rucket.state.rows import (
     COMPLETED_UPLOAD,
     CONTENT,
@@ -74,7 +74,7 @@ def put_part(command: PutPart, hlc: int, transaction: Transaction, removal: Remo
         return _no_such_upload(command.upload_id)
     if find_statistics(transaction, command.bucket_id) is None:
         return no_such_bucket()  # The deleted bucket's uploads are still being removed.
-    if not may_be_named(command.content, transaction, is_shared=command.shares_blobs):
+    if not may_be_referenced(command.content, transaction, is_shared=command.shares_blobs):
         return Conflicted()
     acquire(command.content, transaction)
     row_key = part_row_key(command.upload_id, command.part_number)

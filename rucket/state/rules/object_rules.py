@@ -41,7 +41,7 @@ from rucket.state.object_versions import (
     replace_metadata,
 )
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
-from rucket.state.references import acquire, may_be_named
+from rucket.state.references import acquire, may_be_referenced
 from rucket.state.rows import find_bucket, find_object_with_content, find_statistics
 from rucket.state.tombstones import put_tombstone
 
@@ -97,7 +97,7 @@ def put_object(command: PutObject, hlc: int, transaction: Transaction, removal: 
     if refusal is not None:
         return refusal
     if command.content.extents:
-        if not may_be_named(command.content, transaction, is_shared=command.shares_blobs):
+        if not may_be_referenced(command.content, transaction, is_shared=command.shares_blobs):
             return Conflicted()
         # Acquire first, because the new version may share blobs with the version it replaces.
         acquire(command.content, transaction)
@@ -302,7 +302,7 @@ def move_content(
     found = find_version(transaction, command.bucket_id, command.key, command.version)
     if found is None or found[1] != command.expected:
         return Conflicted()
-    if not may_be_named(command.content, transaction, is_shared=False):
+    if not may_be_referenced(command.content, transaction, is_shared=False):
         return Conflicted()
     acquire(command.content, transaction)
     metadata = msgspec.structs.replace(

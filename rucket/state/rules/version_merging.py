@@ -32,7 +32,7 @@ from rucket.state.object_versions import (
     replace_metadata,
 )
 from rucket.state.outcomes import Committed, Conflicted, Outcome
-from rucket.state.references import acquire, may_be_named
+from rucket.state.references import acquire, may_be_referenced
 from rucket.state.rows import TRANSFERS_ID, find_statistics, find_upload
 from rucket.state.rules.multipart_rules import remove_upload
 from rucket.state.rules.object_rules import no_such_bucket
@@ -75,7 +75,7 @@ def merge_version(
         _take_changes(command, transaction)
     if need is not Need.ALL:
         return Committed(hlc, version_id=new.version_id, existed=True)
-    if not may_be_named(command.content, transaction, is_shared=bool(command.upload_id)):
+    if not may_be_referenced(command.content, transaction, is_shared=bool(command.upload_id)):
         return Conflicted()
     acquire(command.content, transaction)
     if command.upload_id:

@@ -17,7 +17,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 from rucket.model.errors import BackupTargetError, CorruptionError
-from rucket.ports.tasks import work_through
+from rucket.ports.tasks import for_each_concurrently
 from rucket.store.backups.blob_pieces import probe_blob, put_blob
 from rucket.store.backups.blob_table import BlobTable
 from rucket.store.backups.inventory import Inventory
@@ -28,7 +28,7 @@ from rucket.store.backups.manifest import (
     read_backup,
     write_backup_manifest,
 )
-from rucket.store.backups.named_blobs import blobs_named_by
+from rucket.store.backups.named_blobs import blobs_referenced_by
 from rucket.store.backups.row_chunks import ROWS, cut_rows, describe_chunk, encode_chunk, read_frame
 
 if TYPE_CHECKING:
@@ -192,7 +192,7 @@ class _Transfer:
         inventory = await run(Inventory, target) if self.trusts_target else None
 
         def uncertain() -> Iterator[BlobId]:
-            for blob_id in blobs_named_by(target, backup):
+            for blob_id in blobs_referenced_by(target, backup):
                 if inventory is not None and inventory.is_whole(blob_id):
                     self.piece_counts.add(blob_id, inventory.piece_count(blob_id))
                 else:
@@ -219,7 +219,7 @@ class _Transfer:
             if not await run(probe_blob, target, blob_id):
                 raise _lost(f"blob {blob_id.hex()}")
 
-        unlisted = (each for each in blobs_named_by(target, backup) if not is_listed(each))
+        unlisted = (each for each in blobs_referenced_by(target, backup) if not is_listed(each))
         await self._for_each(unlisted, confirm)
 
     async def _for_each(
@@ -227,7 +227,7 @@ class _Transfer:
     ) -> None:
         tasks = self.ports.tasks
         while step := await tasks.run_blocking(lambda: list(islice(blob_ids, _BLOBS_PER_STEP))):
-            await work_through(tasks, step, work, AT_ONCE)
+            await for_each_concurrently(tasks, step, work, AT_ONCE)
             if self.problems and not self.skip_damaged:
                 blob_id, why = next(iter(self.problems.items()))
                 raise CorruptionError(

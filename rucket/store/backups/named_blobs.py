@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from rucket.store.backups.manifest import ClusterBackup
 
 
-def blobs_named_by(target: BackupTarget, backup: ClusterBackup) -> Iterator[BlobId]:
+def blobs_referenced_by(target: BackupTarget, backup: ClusterBackup) -> Iterator[BlobId]:
     """The blobs that a backup references, in order, except those that it records as missing.
 
     Raises:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.store.backups.blob_pieces import verify_backed_up_blob
-from rucket.store.backups.named_blobs import blobs_named_by
+from rucket.store.backups.named_blobs import blobs_referenced_by
 from rucket.store.backups.row_chunks import read_chunk
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ def damages_of(
         progress("rows", done, len(backup.chunks))
     if not is_whole:
         return  # Without all rows, the referenced blobs are unknown.
-    for done, blob_id in enumerate(blobs_named_by(target, backup), start=1):
+    for done, blob_id in enumerate(blobs_referenced_by(target, backup), start=1):
         try:
             verify_backed_up_blob(target, blob_id)
         except (CorruptionError, UnknownFormatError) as error:

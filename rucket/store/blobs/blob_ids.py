@@ -41,7 +41,7 @@ _DRAWS_MAX: Final = 1000
 that such a node still writes are moved later.
 """
 
-_REMEMBERED_BIRTHS_MAX: Final = 4096
+_CACHED_BIRTHS_MAX: Final = 4096
 _CHECKED_SIZE_BYTES: Final = 12
 _FILE_TOKEN_SIZE_BYTES: Final = 10
 _CODED_TOKEN_SIZE_BYTES: Final = 8
@@ -61,13 +61,13 @@ class BlobKind(enum.IntEnum):
 _KINDS: Final = frozenset(BlobKind)
 
 
-class FileBirth(msgspec.Struct, frozen=True):
+class FileOrigin(msgspec.Struct, frozen=True):
     """The original location of a blob that was written as a separate file."""
 
     device_number: int
 
 
-class PackedBirth(msgspec.Struct, frozen=True):
+class PackedOrigin(msgspec.Struct, frozen=True):
     """The original location of a blob that was written as a record in a segment.
 
     Attributes:
@@ -80,7 +80,7 @@ class PackedBirth(msgspec.Struct, frozen=True):
     offset_bytes: int
 
 
-Birth = FileBirth | PackedBirth
+Birth = FileOrigin | PackedOrigin
 
 
 def draw_token(
@@ -126,7 +126,7 @@ def coding_of(blob_id: bytes) -> tuple[int, int] | None:
     return blob_id[10], blob_id[11]
 
 
-def packed_blob_id(birth: PackedBirth) -> BlobId:
+def packed_blob_id(birth: PackedOrigin) -> BlobId:
     """Returns the ID of the blob at a record location. Locations are never reused."""
     assert len(birth.segment_id) == SEGMENT_ID_SIZE_BYTES
     assert birth.offset_bytes % RECORD_ALIGNMENT_BYTES == 0
@@ -139,7 +139,7 @@ def packed_id_prefix(device_number: int, segment_id: bytes) -> bytes:
     return bytes([BlobKind.PACKED, device_number]) + segment_id
 
 
-@lru_cache(maxsize=_REMEMBERED_BIRTHS_MAX)
+@lru_cache(maxsize=_CACHED_BIRTHS_MAX)
 def birth_of(blob_id: bytes) -> Birth | None:
     """Returns the location where a blob was first written, or None if `blob_id` is invalid."""
     kind = blob_id[0]
@@ -148,9 +148,9 @@ def birth_of(blob_id: bytes) -> Birth | None:
     if _CHECK.unpack_from(blob_id, _CHECKED_SIZE_BYTES)[0] != crc32c(blob_id[:_CHECKED_SIZE_BYTES]):
         return None
     if kind != BlobKind.PACKED:
-        return FileBirth(blob_id[1])
+        return FileOrigin(blob_id[1])
     _, device_number, segment_id, place = _PACKED.unpack_from(blob_id)
-    return PackedBirth(device_number, segment_id, place * RECORD_ALIGNMENT_BYTES)
+    return PackedOrigin(device_number, segment_id, place * RECORD_ALIGNMENT_BYTES)
 
 
 def _checked(content: bytes) -> BlobId:

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING
 
 from typing_extensions import override
 
-from rucket.ports.blobs import BlobsOfDevice
-from rucket.store.blobs.blob_ids import PackedBirth, birth_of
+from rucket.ports.blobs import DeviceBlobStore
+from rucket.store.blobs.blob_ids import PackedOrigin, birth_of
 from rucket.store.blobs.copy_batch import write_copies
 from rucket.store.blobs.packed.packed_blobs import BLOB_SIZE_BYTES_MAX
 
@@ -26,11 +26,11 @@ if TYPE_CHECKING:
     from rucket.ports.blobs import BlobReader, BlobWriter
     from rucket.ports.disk import Buffer
     from rucket.store.blobs.file_blobs import FileBlobs
-    from rucket.store.blobs.late_sync import LateSync
+    from rucket.store.blobs.late_sync import DeferredSync
     from rucket.store.blobs.packed.packed_blobs import PackedBlobs
 
 
-class DeviceBlobs(BlobsOfDevice):
+class DeviceBlobs(DeviceBlobStore):
     """Combines the file blobs and packed blobs of a device. All calls block.
 
     Args:
@@ -44,7 +44,7 @@ class DeviceBlobs(BlobsOfDevice):
         files: FileBlobs,
         packed: PackedBlobs,
         packed_size_bytes_max: int = BLOB_SIZE_BYTES_MAX,
-        late: LateSync | None = None,
+        late: DeferredSync | None = None,
     ) -> None:
         self.late = late
         self.files = files
@@ -108,7 +108,7 @@ class DeviceBlobs(BlobsOfDevice):
 
     @override
     def open(self, blob_id: BlobId) -> BlobReader:
-        if isinstance(birth_of(blob_id), PackedBirth):
+        if isinstance(birth_of(blob_id), PackedOrigin):
             try:
                 return self.packed.open(blob_id)
             except FileNotFoundError:
@@ -117,13 +117,13 @@ class DeviceBlobs(BlobsOfDevice):
 
     @override
     def open_cached(self, blob_id: BlobId) -> BlobReader | None:
-        if isinstance(birth_of(blob_id), PackedBirth):
+        if isinstance(birth_of(blob_id), PackedOrigin):
             return self.packed.open_cached(blob_id)
         return self.files.open_cached(blob_id)
 
     @override
     def delete(self, blob_id: BlobId) -> None:
-        if isinstance(birth_of(blob_id), PackedBirth):
+        if isinstance(birth_of(blob_id), PackedOrigin):
             self.packed.delete(blob_id)
         self.files.delete(blob_id)
 

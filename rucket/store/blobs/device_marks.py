@@ -28,7 +28,7 @@ _logger = logging.getLogger(__name__)
 
 
 @enum.unique
-class Mark(enum.StrEnum):
+class DeviceFlag(enum.StrEnum):
     """The kinds of device flag. The values are used as file name suffixes."""
 
     FAILED = "failed"
@@ -36,12 +36,14 @@ class Mark(enum.StrEnum):
 
 
 _CONSEQUENCES = {
-    Mark.FAILED: "the device accepts no writes until the server is restarted, but reads continue",
-    Mark.LOST: "the device cannot be read or written, but the other devices keep working",
+    DeviceFlag.FAILED: (
+        "the device accepts no writes until the server is restarted, but reads continue"
+    ),
+    DeviceFlag.LOST: "the device cannot be read or written, but the other devices keep working",
 }
 
 
-class DeviceMarks:
+class DeviceFlags:
     """The device flags of a node. All calls block.
 
     Args:
@@ -54,9 +56,9 @@ class DeviceMarks:
         self._is_reader = is_reader
         self._directory = directory
         # If the flag file cannot be written, at least this process still honours the flag.
-        self._known_here: set[tuple[int, Mark]] = set()
+        self._known_here: set[tuple[int, DeviceFlag]] = set()
 
-    def has(self, number: int, mark: Mark) -> bool:
+    def has(self, number: int, mark: DeviceFlag) -> bool:
         """Returns whether a device has a flag. Costs at most a single `stat` call."""
         if (number, mark) in self._known_here:
             return True
@@ -66,7 +68,7 @@ class DeviceMarks:
             return False
         return True
 
-    def put_up(self, number: int, mark: Mark, place: str, reason: str) -> None:
+    def put_up(self, number: int, mark: DeviceFlag, place: str, reason: str) -> None:
         """Sets a flag on a device, and logs an error unless the flag was already set."""
         if self.has(number, mark):
             return
@@ -94,5 +96,5 @@ class DeviceMarks:
             for name in self._disk.list_directory(self._directory):
                 self._disk.remove(posixpath.join(self._directory, name))
 
-    def _path(self, number: int, mark: Mark) -> str:
+    def _path(self, number: int, mark: DeviceFlag) -> str:
         return f"{self._directory}/{number}.{mark.value}"

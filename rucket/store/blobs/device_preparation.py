@@ -44,7 +44,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import CorruptionError, DataDirectoryError, DeviceError, StorageFullError
 from rucket.store.blobs.blob_ids import DEVICE_NUMBER_MAX
-from rucket.store.blobs.device_marks import DeviceMarks, Mark
+from rucket.store.blobs.device_marks import DeviceFlag, DeviceFlags
 from rucket.store.blobs.device_records import (
     DEVICE_IDENTITY,
     DEVICE_REGISTRY,
@@ -74,13 +74,13 @@ _logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class DevicePlaces:
+class DevicePaths:
     """Paths of the device metadata files.
 
     Attributes:
         root: The data directory. Paths in the registry are relative to this directory.
         registry: The file that lists the node's devices.
-        marks: The directory of device state flags. See `DeviceMarks`.
+        marks: The directory of device state flags. See `DeviceFlags`.
     """
 
     root: str
@@ -94,7 +94,7 @@ class DevicePlaces:
 
 
 @dataclass(frozen=True, slots=True)
-class NodeOfDevices:
+class DeviceOwner:
     """The node that owns the devices.
 
     Attributes:
@@ -105,7 +105,7 @@ class NodeOfDevices:
     make_directories: Callable[[KnownDevice], None]
 
 
-def read_registry(disk: Disk, places: DevicePlaces) -> tuple[KnownDevice, ...]:
+def read_registry(disk: Disk, places: DevicePaths) -> tuple[KnownDevice, ...]:
     """Returns all devices that the node has ever had, ordered by number and with full paths.
 
     Removed devices are included. A restored data directory has only device 0 until its first start.
@@ -120,13 +120,13 @@ def read_registry(disk: Disk, places: DevicePlaces) -> tuple[KnownDevice, ...]:
     return tuple(replace(device, path=posixpath.join(places.root, device.path)) for device in known)
 
 
-def _write_registry(disk: Disk, places: DevicePlaces, devices: Sequence[KnownDevice]) -> None:
+def _write_registry(disk: Disk, places: DevicePaths, devices: Sequence[KnownDevice]) -> None:
     root = places.root + "/"
     relative = tuple(replace(each, path=each.path.removeprefix(root)) for each in devices)
     DEVICE_REGISTRY.write(disk, places.registry, relative)
 
 
-def note_drained(disk: Disk, places: DevicePlaces, number: int) -> None:
+def note_drained(disk: Disk, places: DevicePaths, number: int) -> None:
     """Records that a draining device is now empty. Durable on return.
 
     Raises:
@@ -135,7 +135,7 @@ def note_drained(disk: Disk, places: DevicePlaces, number: int) -> None:
     _note(disk, places, number, lambda device: replace(device, use=DeviceUse.DRAINED))
 
 
-def note_forgotten(disk: Disk, places: DevicePlaces, number: int) -> None:
+def note_forgotten(disk: Disk, places: DevicePaths, number: int) -> None:
     """Records that a lost device is permanently gone. Durable on return.
 
     After the next start, replicas of the device's blobs from other nodes may be stored on any
@@ -150,7 +150,7 @@ def note_forgotten(disk: Disk, places: DevicePlaces, number: int) -> None:
 
 
 def _note(
-    disk: Disk, places: DevicePlaces, number: int, change: Callable[[KnownDevice], KnownDevice]
+    disk: Disk, places: DevicePaths, number: int, change: Callable[[KnownDevice], KnownDevice]
 ) -> None:
     """Updates the registry entry of a device at runtime, under a lock shared between processes."""
     path = posixpath.join(places.marks, _LOCK_NAME)
@@ -182,8 +182,8 @@ def read_identity(disk: Disk, path: str) -> DeviceIdentity:
 
 def prepare_devices(
     disk: Disk,
-    places: DevicePlaces,
-    node: NodeOfDevices,
+    places: DevicePaths,
+    node: DeviceOwner,
     configured: Sequence[str],
     random: Random,
     draining: Collection[str] = (),
@@ -202,13 +202,13 @@ def prepare_devices(
         DataDirectoryError: A directory cannot be used. The message explains the remedy.
         CorruptionError: The registry or a device's identity file is corrupt.
     """
-    marks = DeviceMarks(disk, places.marks)
+    marks = DeviceFlags(disk, places.marks)
     marks.take_down_all()
     return _Preparation(disk, places, node, random, marks).run(configured, draining)
 
 
 def check_devices(
-    disk: Disk, places: DevicePlaces, node_id: str, configured: Sequence[str], random: Random
+    disk: Disk, places: DevicePaths, node_id: str, configured: Sequence[str], random: Random
 ) -> None:
     """Checks whether `prepare_devices` would refuse the devices, without writing anything.
 
@@ -220,8 +220,8 @@ def check_devices(
     Raises:
         DataDirectoryError, CorruptionError: See `prepare_devices`.
     """
-    marks = DeviceMarks(disk, places.marks, is_reader=True)
-    node = NodeOfDevices(node_id, lambda _: None)
+    marks = DeviceFlags(disk, places.marks, is_reader=True)
+    node = DeviceOwner(node_id, lambda _: None)
     _Preparation(disk, places, node, random, marks).look(configured)
 
 
@@ -229,10 +229,10 @@ class _Preparation:
     def __init__(
         self,
         disk: Disk,
-        places: DevicePlaces,
-        node: NodeOfDevices,
+        places: DevicePaths,
+        node: DeviceOwner,
         random: Random,
-        marks: DeviceMarks,
+        marks: DeviceFlags,
     ) -> None:
         self._disk = disk
         self._places = places
@@ -467,10 +467,10 @@ class _Preparation:
         except StorageFullError as error:
             _logger.warning("device %d (%s) is full: %s", device.number, device.path, error)
         except (FileNotFoundError, DeviceError) as error:
-            self._marks.put_up(device.number, Mark.FAILED, device.path, str(error))
+            self._marks.put_up(device.number, DeviceFlag.FAILED, device.path, str(error))
 
     def _lose(self, device: KnownDevice, reason: str) -> None:
-        self._marks.put_up(device.number, Mark.LOST, device.path, reason)
+        self._marks.put_up(device.number, DeviceFlag.LOST, device.path, reason)
 
     def _exists(self, path: str) -> bool:
         try:

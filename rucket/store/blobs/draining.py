@@ -36,14 +36,14 @@ from rucket.model.errors import CorruptionError, DeviceError
 from rucket.model.names import BlobId
 from rucket.store.blobs.packed.segment_contents import SegmentContents, SegmentSurvey
 from rucket.store.blobs.packed.segment_walk import read_record_header
-from rucket.store.blobs.passes import Passes
+from rucket.store.blobs.passes import PassRunner
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
     from rucket.observe.device_metrics import DeviceDrainMetrics
     from rucket.ports.disk import File
-    from rucket.store.blobs.blob_ids import PackedBirth
+    from rucket.store.blobs.blob_ids import PackedOrigin
     from rucket.store.blobs.device_blobs import DeviceBlobs
     from rucket.store.blobs.node_blobs import NodeBlobs
     from rucket.store.blobs.packed.moved_map_format import Place
@@ -119,7 +119,7 @@ class DeviceDrain:
         self._survey = SegmentSurvey(number, self._find_map, self._directory.has_segment)
         self._arrival_counts: Counter[bytes] = Counter()
         self._left_count = 0
-        self._passes = Passes(self._pass)
+        self._passes = PassRunner(self._pass)
 
     def step(self) -> int:
         """Performs a bounded amount of work.
@@ -253,7 +253,7 @@ class DeviceDrain:
         for record in records:
             self._observer.moved(record.header.data_size_bytes)
 
-    def _forget(self, segment_id: bytes, births: list[PackedBirth]) -> None:
+    def _forget(self, segment_id: bytes, births: list[PackedOrigin]) -> None:
         """Removes all relocation map entries that point into a segment. Durable on return."""
         born_in = {birth.segment_id for birth in births} - {segment_id}
         self._packed.moved.save(

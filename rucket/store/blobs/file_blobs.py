@@ -28,7 +28,7 @@ from typing_extensions import override
 
 from rucket.model.errors import CorruptionError, DeviceError, OperatingError
 from rucket.model.names import ID_SIZE_BYTES, BlobId
-from rucket.ports.blobs import BlobsOfDevice, BlobWriter
+from rucket.ports.blobs import BlobWriter, DeviceBlobStore
 from rucket.store.blobs.blob_file_format import (
     BLOCK_SIZE_BYTES,
     CHECK_SIZE_BYTES,
@@ -39,14 +39,14 @@ from rucket.store.blobs.blob_file_format import (
     encode_tail,
 )
 from rucket.store.blobs.blob_ids import BlobKind, new_file_blob_id
-from rucket.store.blobs.verified_blocks import BlockChecks, VerifiedBlocks
+from rucket.store.blobs.verified_blocks import BlockChecksums, VerifiedBlocks
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
     from rucket.ports.disk import Buffer, Disk, File
     from rucket.ports.random import Random
-    from rucket.store.blobs.late_sync import LateSync
+    from rucket.store.blobs.late_sync import DeferredSync
 
 _TAIL_READ_BYTES = 4096
 _VERIFY_READ_BYTES = 1024 * 1024
@@ -58,7 +58,7 @@ _ASIDE = ".new"
 """Suffix of the temporary name under which a file is linked before it replaces another file."""
 
 
-class FileBlobs(BlobsOfDevice):
+class FileBlobs(DeviceBlobStore):
     """Stores blobs as files in `directory`, which `prepare` must have initialized.
 
     Args:
@@ -73,7 +73,7 @@ class FileBlobs(BlobsOfDevice):
         directory: str,
         device_number: int,
         random: Random,
-        late: LateSync | None = None,
+        late: DeferredSync | None = None,
         is_kept_here: Callable[[bytes], bool] | None = None,
     ) -> None:
         self._disk = disk
@@ -255,7 +255,7 @@ class FileBlobWriter(BlobWriter):
         path: str,
         blob_id: BlobId,
         size_bytes_expected: int | None,
-        late: LateSync | None = None,
+        late: DeferredSync | None = None,
         *,
         may_exist: bool = False,
     ) -> None:
@@ -267,7 +267,7 @@ class FileBlobWriter(BlobWriter):
         self._blob_id = blob_id
         self._file: File | None = disk.create_unnamed(self.directory)
         self._is_removable = False
-        self._checks = BlockChecks(BLOCK_SIZE_BYTES)
+        self._checks = BlockChecksums(BLOCK_SIZE_BYTES)
         if size_bytes_expected is not None:
             block_count = -(-size_bytes_expected // BLOCK_SIZE_BYTES)
             tail_size_bytes = block_count * CHECK_SIZE_BYTES + FOOTER_SIZE_BYTES
@@ -328,7 +328,7 @@ class FileBlobWriter(BlobWriter):
     def sync_file(self) -> None:
         """Syncs the file's data, but not its directory entry.
 
-        With deferred syncing, hands both the file and the directory to `LateSync` instead.
+        With deferred syncing, hands both the file and the directory to `DeferredSync` instead.
         """
         assert self._file is not None
         if self._late is None:

@@ -41,7 +41,7 @@ OPEN_MAX: Final = 256
 _logger = logging.getLogger(__name__)
 
 
-class UnsyncedPlace(Protocol):
+class UnsyncedReservation(Protocol):
     """A written but unsynced reservation in a segment of packed blobs."""
 
     @property
@@ -68,7 +68,7 @@ class _Batch:
     """
 
     files: list[tuple[File, str]] = field(default_factory=list)
-    places: dict[bytes, UnsyncedPlace] = field(default_factory=dict)
+    places: dict[bytes, UnsyncedReservation] = field(default_factory=dict)
 
     @property
     def open_count(self) -> int:
@@ -89,7 +89,7 @@ class _Batch:
             place.release()
 
 
-class LateSync:
+class DeferredSync:
     """Tracks a process's unsynced blobs on a device. Calls block unless noted otherwise.
 
     Args:
@@ -136,7 +136,7 @@ class LateSync:
             is_late, starts = self._count(size_bytes)
         self._follow_up(is_late=is_late, starts=starts)
 
-    def take_place(self, place: UnsyncedPlace, size_bytes: int, blob_count: int = 1) -> None:
+    def take_place(self, place: UnsyncedReservation, size_bytes: int, blob_count: int = 1) -> None:
         """Takes ownership of a written reservation, and releases it later.
 
         Raises:
@@ -230,7 +230,7 @@ class LateSync:
         return self._schedule.due_in_s(self._clock.monotonic_s())
 
 
-async def sync_in_time(tasks: Tasks, device: int, late: LateSync) -> None:
+async def sync_in_time(tasks: Tasks, device: int, late: DeferredSync) -> None:
     """Runs forever, syncing a device's blobs when they are due even if no more writes arrive.
 
     When nothing is due, the task sleeps for the permitted sync delay. A blob that is written during

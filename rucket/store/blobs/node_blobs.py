@@ -34,10 +34,10 @@ from rucket.model.errors import (
     OperatingError,
     StorageFullError,
 )
-from rucket.ports.blobs import Blobs, BlobsOfDevice, BlobWriter
+from rucket.ports.blobs import Blobs, BlobWriter, DeviceBlobStore
 from rucket.ports.copies import BlobHead
 from rucket.store.blobs.blob_ids import birth_of
-from rucket.store.blobs.device_marks import Mark
+from rucket.store.blobs.device_marks import DeviceFlag
 from rucket.store.blobs.device_records import IDENTITY_NAME
 from rucket.store.blobs.placement import Candidate, choose_device
 from rucket.store.reserve import free_beyond_reserve
@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from rucket.ports.clock import Clock
     from rucket.ports.disk import Buffer, Disk
     from rucket.ports.random import Random
-    from rucket.store.blobs.device_marks import DeviceMarks
+    from rucket.store.blobs.device_marks import DeviceFlags
 
 T = TypeVar("T")
 
@@ -65,7 +65,7 @@ COPIES_LEAVE_BYTES: Final = 32 * 1024 * 1024
 _FREE_BYTES_UNKNOWN: Final = 1 << 40
 
 
-class AdoptingBlobs(BlobsOfDevice, Protocol):
+class AdoptingBlobs(DeviceBlobStore, Protocol):
     """The blobs of a device that can also store blobs under existing IDs."""
 
     def adopt(self, blob_id: BlobId, size_bytes: int) -> BlobWriter:
@@ -78,7 +78,7 @@ class AdoptingBlobs(BlobsOfDevice, Protocol):
         ...
 
     def take_copy(self, blob_id: BlobId, size_bytes: int | None) -> BlobWriter:
-        """See `CopyStore.take_copy`. Raises the same errors as `adopt`."""
+        """See `ReplicaStore.take_copy`. Raises the same errors as `adopt`."""
         ...
 
     def take_copies(self, copies: Sequence[tuple[BlobId, Buffer]]) -> None:
@@ -92,7 +92,7 @@ class AdoptingBlobs(BlobsOfDevice, Protocol):
         bodies: Sequence[Buffer],
         named: Callable[[list[BlobId]], None] | None = None,
     ) -> list[BlobId]:
-        """See `BlobsOfDevice.store_all`.
+        """See `DeviceBlobStore.store_all`.
 
         `named` is called with the IDs as soon as they are known, possibly before the blobs are
         durable.
@@ -136,7 +136,7 @@ class NodeBlobs(Blobs):
         self,
         devices: Sequence[BlobDevice],
         disk: Disk,
-        marks: DeviceMarks,
+        marks: DeviceFlags,
         random: Random,
         clock: Clock,
         *,
@@ -223,25 +223,27 @@ class NodeBlobs(Blobs):
         device = self._devices.get(number)
         if device is None or device.is_draining or not device.weight:
             return True
-        return any(self._marks.has(number, mark) for mark in Mark)
+        return any(self._marks.has(number, mark) for mark in DeviceFlag)
 
     def accepts_copies(self) -> bool:
-        """See `CopyStore.accepts_copies`."""
+        """See `ReplicaStore.accepts_copies`."""
         return not all(map(self._is_closed, self._devices))
 
     def lost_devices(self) -> frozenset[int]:
-        """See `CopyStore.lost_devices`."""
+        """See `ReplicaStore.lost_devices`."""
         for number, device in self._devices.items():
             if not self._is_closed(number) and not self._is_there(number):
                 self._marks.put_up(
-                    number, Mark.LOST, device.path, "the device's identity file is missing"
+                    number, DeviceFlag.LOST, device.path, "the device's identity file is missing"
                 )
-        return frozenset(each for each in self._devices if self._marks.has(each, Mark.LOST))
+        return frozenset(each for each in self._devices if self._marks.has(each, DeviceFlag.LOST))
 
     def head_of(self, blob_id: BlobId, size_bytes: int) -> BlobHead | None:
-        """See `CopyStore.head_of`."""
+        """See `ReplicaStore.head_of`."""
         # A cached segment stays readable after its device has been unmounted.
-        numbers = (each for each in self._where(blob_id) if not self._marks.has(each, Mark.LOST))
+        numbers = (
+            each for each in self._where(blob_id) if not self._marks.has(each, DeviceFlag.LOST)
+        )
         try:
             reader = self._open(blob_id, numbers)
             if reader is None:
@@ -341,7 +343,7 @@ class NodeBlobs(Blobs):
         return _DeviceWriter(self, number, writer)
 
     def take_copy(self, blob_id: BlobId, size_bytes: int | None) -> BlobWriter:
-        """See `CopyStore.take_copy`.
+        """See `ReplicaStore.take_copy`.
 
         Raises:
             StorageFullError: All devices that `open` would search are full.
@@ -412,7 +414,7 @@ class NodeBlobs(Blobs):
         A copy on a read-only device becomes an orphan and is removed once the device is writable.
         """
         for number, device in self._devices.items():
-            if number != holder and not self._marks.has(number, Mark.LOST):
+            if number != holder and not self._marks.has(number, DeviceFlag.LOST):
                 try:
                     device.blobs.delete(blob_id)
                 except DeviceError as error:
@@ -432,7 +434,7 @@ class NodeBlobs(Blobs):
         while candidates := self._candidates(numbers):
             number = choose_device(candidates, size_bytes_expected, self._random, wanted).number
             try:
-                self.check_room(number)
+                self.check_free_space(number)
                 written = write(self._devices[number].blobs)
             except StorageFullError as error:
                 if number not in self._full:
@@ -454,7 +456,8 @@ class NodeBlobs(Blobs):
         marked = frozenset(
             number
             for number in numbers
-            if self._marks.has(number, Mark.FAILED) or self._marks.has(number, Mark.LOST)
+            if self._marks.has(number, DeviceFlag.FAILED)
+            or self._marks.has(number, DeviceFlag.LOST)
         )
         self._marked = (self._marked - numbers) | marked
         usable = sorted(numbers - marked)
@@ -483,7 +486,7 @@ class NodeBlobs(Blobs):
             self._free_bytes[number] = (now_s, free_bytes)
         return free_bytes
 
-    def check_room(self, number: int) -> None:
+    def check_free_space(self, number: int) -> None:
         """Checks that a device has free space for new blobs.
 
         Raises:
@@ -503,7 +506,7 @@ class NodeBlobs(Blobs):
         if isinstance(error, DeviceError) and error.is_exhaustion:
             raise error
         path = self._devices[number].path
-        mark = Mark.FAILED if self._is_there(number) else Mark.LOST
+        mark = DeviceFlag.FAILED if self._is_there(number) else DeviceFlag.LOST
         self._marks.put_up(number, mark, path, str(error))
 
     def _is_there(self, number: int) -> bool:
@@ -567,7 +570,7 @@ class NodeBlobs(Blobs):
         if self._is_there(number):
             return None
         path = self._devices[number].path
-        self._marks.put_up(number, Mark.LOST, path, str(error))
+        self._marks.put_up(number, DeviceFlag.LOST, path, str(error))
         unavailable = DeviceUnavailableError(
             f"device {number} ({path}) is lost. Mount the device and restart the server"
         )
@@ -597,7 +600,7 @@ class NodeBlobs(Blobs):
             except (FileNotFoundError, DeviceError) as error:
                 if self._is_there(number):
                     raise
-                self._marks.put_up(number, Mark.LOST, device.path, str(error))
+                self._marks.put_up(number, DeviceFlag.LOST, device.path, str(error))
         found = (
             next(same) for _, same in itertools.groupby(heapq.merge(*lists), operator.itemgetter(0))
         )
@@ -659,7 +662,7 @@ class _DeviceWriter(BlobWriter):
 
     @override
     def reserve(self) -> BlobId:
-        self._blobs.check_room(self._number)
+        self._blobs.check_free_space(self._number)
         try:
             return self._writer.reserve()
         except (DeviceError, FileNotFoundError) as error:
@@ -667,7 +670,7 @@ class _DeviceWriter(BlobWriter):
 
     @override
     def write(self, data: Buffer) -> None:
-        self._blobs.check_room(self._number)
+        self._blobs.check_free_space(self._number)
         try:
             self._writer.write(data)
         except (DeviceError, FileNotFoundError) as error:

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 BYTES_PER_STEP: Final = 1024 * 1024
 
 
-class Passes:
+class PassRunner:
     """Runs passes repeatedly. After a failure, the next step starts a new pass.
 
     Args:

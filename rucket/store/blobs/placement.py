@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.random import Random
 
-ROOM_MARGIN_BYTES: Final = 2 * 1024 * 1024
+SPACE_MARGIN_BYTES: Final = 2 * 1024 * 1024
 """Free space required in addition to the blob, for checksums, directories and other writes."""
 
 
@@ -43,7 +43,7 @@ def choose_device(
     Devices without enough free space are excluded. If that excludes all devices, the device with
     the most free space is returned, so that the write itself decides.
     """
-    needed = (size_bytes_expected or 0) + ROOM_MARGIN_BYTES
+    needed = (size_bytes_expected or 0) + SPACE_MARGIN_BYTES
     roomy = [candidate for candidate in candidates if candidate.free_bytes >= needed]
     if len(roomy) == 1:
         return roomy[0]

@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING
 
 from rucket import removal
 from rucket.model.errors import DeviceError
-from rucket.store.blobs.blob_ids import PackedBirth, birth_of
-from rucket.store.small_documents import names_in, write_anew
+from rucket.store.blobs.blob_ids import PackedOrigin, birth_of
+from rucket.store.small_documents import names_in, rewrite_file
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -58,7 +58,7 @@ class FileQuarantine:
         """
         self._disk.make_directory(self._directory)
         target = posixpath.join(self._directory, blob_id.hex())
-        write_anew(self._disk, target + _REPORT_SUFFIX, report)
+        rewrite_file(self._disk, target + _REPORT_SUFFIX, report)
         try:
             self._move(blob_id, target)
         except FileNotFoundError:
@@ -67,7 +67,7 @@ class FileQuarantine:
         return target
 
     def _move(self, blob_id: BlobId, target: str) -> None:
-        if isinstance(birth_of(blob_id), PackedBirth):
+        if isinstance(birth_of(blob_id), PackedOrigin):
             try:
                 self._take_out(blob_id, target)
             except FileNotFoundError:
@@ -81,7 +81,7 @@ class FileQuarantine:
 
     def _take_out(self, blob_id: BlobId, target: str) -> None:
         packed = self._blobs.packed
-        write_anew(self._disk, target, packed.salvage(blob_id))
+        rewrite_file(self._disk, target, packed.salvage(blob_id))
         self._disk.sync_directory(self._directory)
         removal.remove_quarantined_record(self._disk, packed, blob_id, target)
 

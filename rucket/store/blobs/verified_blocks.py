@@ -23,7 +23,7 @@ def block_checks(data: Buffer, block_size_bytes: int) -> tuple[int, ...]:
     return tuple([crc32c(view[start : start + block_size_bytes]) for start in starts])
 
 
-class BlockChecks:
+class BlockChecksums:
     """Computes block checksums incrementally.
 
     Args:

@@ -194,7 +194,7 @@ def verify_checkpoint(disk: Disk, path: str, pace: Pace = no_pace) -> None:
         pass
 
 
-def look_at_checkpoint(disk: Disk, path: str) -> CheckpointFile:
+def describe_checkpoint(disk: Disk, path: str) -> CheckpointFile:
     """Describes a checkpoint from its header and trailer. Use `verify_checkpoint` to check the
     rows.
 
@@ -215,5 +215,5 @@ def list_checkpoints(disk: Disk, directory: str) -> list[CheckpointFile]:
     for name in names_in(disk, directory):
         if name.endswith(SUFFIX):
             with suppress(FileNotFoundError, CorruptionError, UnknownFormatError):
-                found.append(look_at_checkpoint(disk, posixpath.join(directory, name)))
+                found.append(describe_checkpoint(disk, posixpath.join(directory, name)))
     return sorted(found, key=lambda checkpoint: checkpoint.position)

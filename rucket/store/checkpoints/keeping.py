@@ -33,7 +33,7 @@ DAMAGED_SUFFIX: Final = ".damaged"
 _logger = logging.getLogger(__name__)
 
 
-class LogNeededByCheckpoints:
+class CheckpointLogRetention:
     """Reports to `Store` which part of the WAL must be retained for the checkpoints."""
 
     def __init__(self, disk: Disk, directory: str) -> None:

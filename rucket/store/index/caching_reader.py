@@ -2,7 +2,7 @@
 
 Taking a snapshot and looking up two rows accounted for a third of the cost of a small GET, because
 SQLite's locks are shared between processes and its code and pages are rarely in the CPU cache. Each
-process therefore caches rows and validates them against `RowStamps`.
+process therefore caches rows and validates them against `RowVersions`.
 
 Every cached row that a `read` uses was loaded before the `read` began and is still unchanged. The
 rows therefore form a consistent snapshot as of the start of the `read`. After any cache miss, the
@@ -14,13 +14,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NoReturn, TypeVar
 
 from rucket.store.index.row_stamps import group_of
-from rucket.store.index.stamping_index import REMEMBERED_TABLES
+from rucket.store.index.stamping_index import CACHED_TABLES
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rucket.ports.index import IndexReader, Row, Snapshot, Table, WholeRow
-    from rucket.store.index.row_stamps import RowStamps
+    from rucket.store.index.row_stamps import RowVersions
 
 T = TypeVar("T")
 
@@ -30,47 +30,47 @@ _OVERHEAD_BYTES: Final = 400
 """Python's memory overhead per cached row."""
 
 
-class _NotRememberedError(Exception):
+class _CacheMissError(Exception):
     """A cache miss. The row must be read from the index."""
 
 
-class RememberingReader:
+class CachingIndexReader:
     """A caching `IndexReader` for a single thread.
 
     Args:
-        stamps: Indicates which rows have changed. Written by `StampingIndex`.
+        stamps: Indicates which rows have changed. Written by `ChangeTrackingIndex`.
         size_bytes_max: Maximum total size of the cached rows.
     """
 
     def __init__(
-        self, index: IndexReader, stamps: RowStamps, size_bytes_max: int = SIZE_BYTES_MAX
+        self, index: IndexReader, stamps: RowVersions, size_bytes_max: int = SIZE_BYTES_MAX
     ) -> None:
         self.snapshot = index.snapshot
         self._stamps = stamps
-        self._rows = _RememberedRows(stamps, size_bytes_max)
+        self._rows = _CachedRows(stamps, size_bytes_max)
 
     def read(self, find: Callable[[Snapshot], T]) -> T:
         """See `IndexReader.read`."""
         try:
             return find(self._rows)
-        except _NotRememberedError:
+        except _CacheMissError:
             pass
         newest = self._stamps.newest
         with self.snapshot() as snapshot:
-            return find(_RememberedSnapshot(snapshot, self._rows, newest))
+            return find(_CachingSnapshot(snapshot, self._rows, newest))
 
 
-class _RememberedRows:
+class _CachedRows:
     """A `Snapshot` over the cached rows.
 
     The cache has two generations. The old generation is dropped when the young generation is full.
     """
 
-    def __init__(self, stamps: RowStamps, size_bytes_max: int) -> None:
+    def __init__(self, stamps: RowVersions, size_bytes_max: int) -> None:
         self._words = stamps.words
         self._generation_size_bytes_max = size_bytes_max // 2
         self._size_bytes = 0
-        # Each entry holds the group's word index, `RowStamps.newest` at load time, the value and
+        # Each entry holds the group's word index, `RowVersions.newest` at load time, the value and
         # the attachment.
         self._young: dict[tuple[Table, bytes], tuple[int, int, bytes, bytes | None]] = {}
         self._old: dict[tuple[Table, bytes], tuple[int, int, bytes, bytes | None]] = {}
@@ -83,7 +83,7 @@ class _RememberedRows:
         """See `Snapshot.get_with_attachment`."""
         _, _, value, attachment = self._find(table, key)
         if attachment is None:
-            raise _NotRememberedError
+            raise _CacheMissError
         return value, attachment
 
     def _find(self, table: Table, key: bytes) -> tuple[int, int, bytes, bytes | None]:
@@ -92,10 +92,10 @@ class _RememberedRows:
         if row is None:
             row = self._old.get(name)
             if row is None:
-                raise _NotRememberedError
+                raise _CacheMissError
             self.remember(table, key, row)
         if self._words[row[0]] > row[1]:
-            raise _NotRememberedError
+            raise _CacheMissError
         return row
 
     def scan(self, table: Table, start: bytes, stop: bytes | None, limit: int) -> list[Row]:
@@ -107,7 +107,7 @@ class _RememberedRows:
         self._refuse(table, start, limit)
 
     def _refuse(self, *_: object) -> NoReturn:
-        raise _NotRememberedError
+        raise _CacheMissError
 
     def remember(self, table: Table, key: bytes, row: tuple[int, int, bytes, bytes | None]) -> None:
         """Caches a row unless it is too large."""
@@ -121,10 +121,10 @@ class _RememberedRows:
         self._size_bytes += size_bytes
 
 
-class _RememberedSnapshot:
+class _CachingSnapshot:
     """A `Snapshot` that reads from the index and fills the cache."""
 
-    def __init__(self, snapshot: Snapshot, rows: _RememberedRows, newest: int) -> None:
+    def __init__(self, snapshot: Snapshot, rows: _CachedRows, newest: int) -> None:
         self._snapshot = snapshot
         self._rows = rows
         self._newest = newest
@@ -134,13 +134,13 @@ class _RememberedSnapshot:
     def get(self, table: Table, key: bytes) -> bytes | None:
         """See `Snapshot.get`."""
         value = self._snapshot.get(table, key)
-        if value is not None and table in REMEMBERED_TABLES:
+        if value is not None and table in CACHED_TABLES:
             self._rows.remember(table, key, (group_of(table, key), self._newest, value, None))
         return value
 
     def get_with_attachment(self, table: Table, key: bytes) -> tuple[bytes, bytes] | None:
         """See `Snapshot.get_with_attachment`."""
         found = self._snapshot.get_with_attachment(table, key)
-        if found is not None and table in REMEMBERED_TABLES:
+        if found is not None and table in CACHED_TABLES:
             self._rows.remember(table, key, (group_of(table, key), self._newest, *found))
         return found

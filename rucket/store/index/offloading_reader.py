@@ -32,8 +32,8 @@ COLD_S = 5.0
 """The index counts as cached after this many seconds without a disk read."""
 
 
-class SqlitePatientReader:
-    """Implements the `PatientReader` port.
+class OffloadingIndexReader:
+    """Implements the `OffloadingReader` port.
 
     Args:
         open_reader: Opens a connection for an additional thread.
@@ -53,7 +53,7 @@ class SqlitePatientReader:
         self._cold_until_s = clock.monotonic_s() + COLD_S
 
     def is_needed(self) -> bool:
-        """See `PatientReader.is_needed`."""
+        """See `OffloadingReader.is_needed`."""
         return self._clock.monotonic_s() < self._cold_until_s
 
     def watch(self, index: IndexReader) -> IndexReader:
@@ -61,7 +61,7 @@ class SqlitePatientReader:
         return _WatchedReader(index, self)
 
     def read(self, find: Callable[[ReadSnapshot], T]) -> T:
-        """See `PatientReader.read`."""
+        """See `OffloadingReader.read`."""
         reader: SqliteIndexReader | None = getattr(self._of_thread, "reader", None)
         if reader is None:
             reader = self._of_thread.reader = self._open_reader()
@@ -84,7 +84,7 @@ class _WatchedReader(IndexReader):
     avoid an allocation.
     """
 
-    def __init__(self, index: IndexReader, patient: SqlitePatientReader) -> None:
+    def __init__(self, index: IndexReader, patient: OffloadingIndexReader) -> None:
         self._index = index
         self._patient = patient
         self._count = 0

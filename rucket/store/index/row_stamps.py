@@ -33,7 +33,7 @@ def group_of(table: Table, key: bytes) -> int:
     return 1 + zlib.crc32(key, table) % _GROUP_COUNT
 
 
-class RowStamps:
+class RowVersions:
     """Access to the shared words.
 
     Args:

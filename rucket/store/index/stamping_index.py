@@ -11,21 +11,21 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from rucket.ports.index import Index, Transaction, WholeRow
-    from rucket.store.index.row_stamps import RowStamps
+    from rucket.store.index.row_stamps import RowVersions
 
-REMEMBERED_TABLES: Final = frozenset(
+CACHED_TABLES: Final = frozenset(
     {Table.BUCKETS, Table.OBJECTS, Table.USERS, Table.ACCESS_KEYS, Table.USER_ATTRIBUTES}
 )
 
 
-class StampingIndex:
+class ChangeTrackingIndex:
     """Implements the `Index` port for the writing process.
 
     Args:
         index: The underlying index. All existing rows are marked as changed on construction.
     """
 
-    def __init__(self, index: Index, stamps: RowStamps) -> None:
+    def __init__(self, index: Index, stamps: RowVersions) -> None:
         self._index = index
         self._stamps = stamps
         self.snapshot = index.snapshot
@@ -48,7 +48,7 @@ class StampingIndex:
 class _StampingTransaction:
     """A `Transaction` that marks the rows that it changes."""
 
-    def __init__(self, transaction: Transaction, stamps: RowStamps) -> None:
+    def __init__(self, transaction: Transaction, stamps: RowVersions) -> None:
         self._transaction = transaction
         self._stamps = stamps
         self.get = transaction.get
@@ -58,25 +58,25 @@ class _StampingTransaction:
 
     def put(self, table: Table, key: bytes, value: bytes, attachment: bytes = b"") -> None:
         """See `Transaction.put`."""
-        if table in REMEMBERED_TABLES:
+        if table in CACHED_TABLES:
             self._stamps.changes(table, key)
         self._transaction.put(table, key, value, attachment)
 
     def put_all(self, table: Table, rows: Sequence[WholeRow]) -> None:
         """See `Transaction.put_all`."""
-        if table in REMEMBERED_TABLES:
+        if table in CACHED_TABLES:
             for key, _, _ in rows:
                 self._stamps.changes(table, key)
         self._transaction.put_all(table, rows)
 
     def delete(self, table: Table, key: bytes) -> None:
         """See `Transaction.delete`."""
-        if table in REMEMBERED_TABLES:
+        if table in CACHED_TABLES:
             self._stamps.changes(table, key)
         self._transaction.delete(table, key)
 
     def delete_range(self, table: Table, start: bytes, stop: bytes) -> None:
         """See `Transaction.delete_range`."""
-        if table in REMEMBERED_TABLES:
+        if table in CACHED_TABLES:
             self._stamps.changes_anything()
         self._transaction.delete_range(table, start, stop)

@@ -25,7 +25,7 @@ _CAPACITY_SHARE = 32
 
 
 @dataclass(frozen=True, slots=True)
-class Spare:
+class SpareSegment:
     """A synced, zero-filled file that will become the next segment."""
 
     file: File
@@ -128,13 +128,13 @@ class SegmentFiles:
         self._disk.sync_directory(self._directory)
         return self._disk.open(self.path(name), writable=True)
 
-    def make_spare_at_once(self, room_bytes: int) -> Spare:
+    def make_spare_at_once(self, room_bytes: int) -> SpareSegment:
         """Like `make_spare`, but creates a small file because a writer is waiting."""
         return self._make_spare(
             max(min(self._segment_size_bytes, _HASTY_SIZE_BYTES), BLOCK_SIZE_BYTES + room_bytes)
         )
 
-    def make_spare_in_advance(self) -> Spare:
+    def make_spare_in_advance(self) -> SpareSegment:
         """Like `make_spare`, but ahead of demand. The spare is smaller on a small disk.
 
         A cluster node has two logs, which create their spares at the same time when the node
@@ -151,7 +151,7 @@ class SegmentFiles:
             )
         return self._make_spare(size_bytes)
 
-    def make_spare(self, room_bytes: int = 0) -> Spare:
+    def make_spare(self, room_bytes: int = 0) -> SpareSegment:
         """Creates a zero-filled spare that is large enough for a frame of `room_bytes`.
 
         The zeros are actually written. Syncing blocks that are only preallocated also writes file
@@ -159,7 +159,7 @@ class SegmentFiles:
         """
         return self._make_spare(max(self._segment_size_bytes, BLOCK_SIZE_BYTES + room_bytes))
 
-    def _make_spare(self, size_bytes: int) -> Spare:
+    def _make_spare(self, size_bytes: int) -> SpareSegment:
         self._spare_count += 1
         path = self.path(f"spare-{self._spare_count}{_UNFINISHED_SUFFIX}")
         file = self._disk.create(path)
@@ -171,9 +171,9 @@ class SegmentFiles:
             file.close()
             self._disk.remove(path)
             raise
-        return Spare(file, path, size_bytes)
+        return SpareSegment(file, path, size_bytes)
 
-    def make_segment(self, spare: Spare, header: SegmentHeader) -> None:
+    def make_segment(self, spare: SpareSegment, header: SegmentHeader) -> None:
         """Durably turns a spare into a segment.
 
         The file is renamed only after it is synced, so a visible segment is always complete.

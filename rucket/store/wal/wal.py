@@ -49,7 +49,7 @@ from rucket.store.wal.frame import (
     frame_size_bytes,
 )
 from rucket.store.wal.recovery import SegmentEnd, check_frames, check_succession, read_frames
-from rucket.store.wal.segment_files import SegmentFiles, Spare, segment_name
+from rucket.store.wal.segment_files import SegmentFiles, SpareSegment, segment_name
 from rucket.store.wal.serial_executor import SerialExecutor
 
 if TYPE_CHECKING:
@@ -121,7 +121,7 @@ class Wal(Log):
         self._pending_size_bytes = 0
         self._wakeup: Promise[None] | None = None
         self._observer = observer
-        self._spare: Spare | None = None
+        self._spare: SpareSegment | None = None
         self._spare_task: Task[None] | None = None
         self._no_spare_until_s = -math.inf
         self._strategy = sync

@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.asgi import Message, Scope
     from rucket.ports.cluster import NodeWork
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 ADMIN_BUCKETS = frozenset({"_admin", "_cluster", "_geo"})
 """The first path segments of the admin API. They parse as bucket names but are not valid names."""
@@ -106,7 +106,7 @@ class _TryAgain(msgspec.Struct, forbid_unknown_fields=True):
 class AdminApi:
     """Routes admin requests to their handlers."""
 
-    def __init__(self, gateway: Gateway) -> None:
+    def __init__(self, gateway: ServiceContext) -> None:
         self._gateway = gateway
         self._application = Starlette(
             routes=[

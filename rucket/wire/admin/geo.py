@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from starlette.requests import Request
     from starlette.responses import Response
 
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 
 class _Join(msgspec.Struct, forbid_unknown_fields=True):
@@ -30,7 +30,7 @@ class _Restore(msgspec.Struct, forbid_unknown_fields=True):
 class GeoAdmin:
     """The handlers for the ``/_geo`` routes."""
 
-    def __init__(self, gateway: Gateway) -> None:
+    def __init__(self, gateway: ServiceContext) -> None:
         self._gateway = gateway
 
     def routes(self) -> list[Route]:

@@ -30,7 +30,7 @@ from rucket.wire.s3.protocol.request_conditions import access_of
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 
 class Simulation(msgspec.Struct, forbid_unknown_fields=True):
@@ -54,7 +54,7 @@ class Simulation(msgspec.Struct, forbid_unknown_fields=True):
     policy: str | None = None
 
 
-def simulate(gateway: Gateway, wanted: Simulation) -> dict[str, object]:
+def simulate(gateway: ServiceContext, wanted: Simulation) -> dict[str, object]:
     """Returns the authorization decision and its reason.
 
     Raises:
@@ -92,7 +92,7 @@ def simulate(gateway: Gateway, wanted: Simulation) -> dict[str, object]:
     return answer
 
 
-def _request(gateway: Gateway, wanted: Simulation) -> S3Request:
+def _request(gateway: ServiceContext, wanted: Simulation) -> S3Request:
     """Builds the request as if it had just been signed with an Authorization header."""
     now_ms = gateway.clock.wall_ms()
     requester, headers = ANONYMOUS, {}

@@ -28,10 +28,10 @@ if TYPE_CHECKING:
     from rucket.service.gateway import HostNames
 
 PARAMETERS_MAX = 256
-_REMEMBERED_HOSTS_MAX = 256
-_REMEMBERED_HOST_LENGTH_MAX = 256
-_REMEMBERED_PARAMETERS_MAX = 1024
-_REMEMBERED_PARAMETER_LENGTH_MAX = 256
+_CACHED_HOSTS_MAX = 256
+_CACHED_HOST_LENGTH_MAX = 256
+_CACHED_PARAMETERS_MAX = 1024
+_CACHED_PARAMETER_LENGTH_MAX = 256
 
 
 class RequestTarget(msgspec.Struct, frozen=True):
@@ -141,7 +141,7 @@ def parse_query(raw_query: bytes) -> QueryParameters:
         tuple(
             [
                 _parameter(parameter)
-                if len(parameter) > _REMEMBERED_PARAMETER_LENGTH_MAX
+                if len(parameter) > _CACHED_PARAMETER_LENGTH_MAX
                 else _remembered_parameter(parameter)
                 for parameter in parameters
                 if parameter
@@ -155,7 +155,7 @@ def _parameter(parameter: bytes) -> tuple[str, str]:
     return percent_decode(name), percent_decode(value)
 
 
-_remembered_parameter = lru_cache(maxsize=_REMEMBERED_PARAMETERS_MAX)(_parameter)
+_remembered_parameter = lru_cache(maxsize=_CACHED_PARAMETERS_MAX)(_parameter)
 
 
 def _key(raw_key: bytes) -> ObjectKey | None:
@@ -165,7 +165,7 @@ def _key(raw_key: bytes) -> ObjectKey | None:
 def bucket_of_host(host: str, names: HostNames) -> NamedBucket | None:
     """Returns the bucket that a ``Host`` header addresses, or None for a path-style request."""
     # Clients control the cache keys, so long values are not cached.
-    if len(host) > _REMEMBERED_HOST_LENGTH_MAX:
+    if len(host) > _CACHED_HOST_LENGTH_MAX:
         return _find_bucket_of_host(host, names)
     return _remembered_bucket_of_host(host, names)
 
@@ -194,4 +194,4 @@ def _find_bucket_of_host(host: str, names: HostNames) -> NamedBucket | None:
     return NamedBucket(bucket, is_website=best in names.website_domains) if bucket else None
 
 
-_remembered_bucket_of_host = lru_cache(maxsize=_REMEMBERED_HOSTS_MAX)(_find_bucket_of_host)
+_remembered_bucket_of_host = lru_cache(maxsize=_CACHED_HOSTS_MAX)(_find_bucket_of_host)

@@ -29,7 +29,7 @@ from rucket.model.hlc import physical_ms_of
 from rucket.service.authorization.bucket_policy import Effect
 from rucket.service.authorization.identity_policy import decide_by_policies
 from rucket.service.authorization.managed_policies import MANAGED_POLICIES
-from rucket.service.authorization.policy_conditions import KnownBesides
+from rucket.service.authorization.policy_conditions import ExtendedContext
 from rucket.service.identity import iam
 from rucket.wire.http.headers import parse_number
 from rucket.wire.http.request_target import parse_query
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
     from rucket.model.records import IamUser, User
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
 
 BODY_SIZE_BYTES_MAX: Final = 64 * 1024
@@ -64,7 +64,9 @@ Value: TypeAlias = "str | bool | dict[str, Value] | list[Value]"
 class _Call:
     """An IAM request in progress."""
 
-    def __init__(self, request: S3Request, gateway: Gateway, parameters: Mapping[str, str]) -> None:
+    def __init__(
+        self, request: S3Request, gateway: ServiceContext, parameters: Mapping[str, str]
+    ) -> None:
         self.gateway = gateway
         self.requester = request.requester
         self._request = request
@@ -89,7 +91,7 @@ class _Call:
             return
         action = f"iam:{self.action}"
         arn = f"arn:aws:iam::{self.requester.account_id}:{resource}"
-        known = KnownBesides(
+        known = ExtendedContext(
             access_of(self._request, action).known,
             "iam:policyarn",
             self._parameters.get("PolicyArn"),
@@ -112,7 +114,7 @@ class _Call:
         name = self.text("UserName", "" if is_root else self.requester.name)
         if not name:
             raise ValidationError("UserName is missing. This API cannot modify the account root.")
-        user = iam.find_below(self.gateway, self.requester.account_id, name)
+        user = iam.find_iam_user(self.gateway, self.requester.account_id, name)
         if user is None or user.iam is None:
             self.authorize(f"user/{name}")
             raise NoSuchEntity(f"The user with name {name} cannot be found.")
@@ -124,7 +126,7 @@ class _Call:
 async def _create_user(call: _Call) -> Value:
     name, path = call.text("UserName"), call.text("Path", "/")
     call.authorize(f"user{path}{name}")
-    user = await iam.create_below(call.gateway, call.requester, name, path)
+    user = await iam.create_iam_user(call.gateway, call.requester, name, path)
     return {"User": _user(call, user)}
 
 
@@ -147,7 +149,7 @@ async def _get_user(call: _Call) -> Value:
 async def _list_users(call: _Call) -> Value:
     path_prefix = call.text("PathPrefix", "/")
     call.authorize(f"user{path_prefix}")
-    page = await iam.list_below(
+    page = await iam.list_iam_users(
         call.gateway,
         call.requester.account_id,
         path_prefix=path_prefix,
@@ -166,7 +168,7 @@ async def _update_user(call: _Call) -> Value:
         )
     if path := call.text("NewPath", ""):
         call.authorize(f"user{path}{known.name}")
-        await iam.move_below(call.gateway, user, path)
+        await iam.move_iam_user(call.gateway, user, path)
     return {}
 
 
@@ -318,7 +320,7 @@ _OPERATIONS: Final[dict[str, tuple[Callable[[_Call], Awaitable[Value]], str]]] =
     "CreateAccessKey": (_create_access_key, "UserName"),
     "CreateUser": (_create_user, "UserName Path"),
     "DeleteAccessKey": (_changing(iam.remove_access_key, "AccessKeyId"), "UserName AccessKeyId"),
-    "DeleteUser": (_changing(iam.delete_below), "UserName"),
+    "DeleteUser": (_changing(iam.delete_iam_user), "UserName"),
     "DeleteUserPolicy": (_changing(iam.delete_policy, "PolicyName"), "UserName PolicyName"),
     "DetachUserPolicy": (_changing(iam.detach_policy, "PolicyArn"), "UserName PolicyArn"),
     _WHO_AM_I: (_who_am_i, ""),
@@ -363,7 +365,9 @@ def read_form(body: bytes) -> dict[str, str]:
         raise ValidationError("The body isn't a form of percent-encoded UTF-8.") from error
 
 
-async def answer(request: S3Request, gateway: Gateway, form: Mapping[str, str]) -> S3Response:
+async def answer(
+    request: S3Request, gateway: ServiceContext, form: Mapping[str, str]
+) -> S3Response:
     """Executes an IAM or STS request.
 
     Raises:

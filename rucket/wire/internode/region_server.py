@@ -44,14 +44,14 @@ from rucket.service.bucket_replication.status import replicated_from_here
 from rucket.service.geo.coordination import coordinator_of
 from rucket.service.geo.incoming import HEARD_PREFIX, IncomingChanges
 from rucket.service.geo.uploads import open_upload, take_piece
-from rucket.service.geo.watermarks import told_from_here
+from rucket.service.geo.watermarks import replicated_from_region
 from rucket.state.cluster_version import cluster_version
 from rucket.state.rules.bucket_merging import joined_as
 from rucket.state.rules.stream_rules import stream_position
 
 if TYPE_CHECKING:
     from rucket.ports.asgi import Application, Receive, Scope, Send
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 IN_MEMORY_BYTES_MAX: Final = 256 * 1024 * 1024
 IDLE_S_MAX: Final = 60.0
@@ -77,7 +77,7 @@ class RegionsApp:
         s3: the application that handles forwarded client requests.
     """
 
-    def __init__(self, gateway: Gateway, s3: Application) -> None:
+    def __init__(self, gateway: ServiceContext, s3: Application) -> None:
         self._gateway = gateway
         self._s3 = s3
         self._hearing = IncomingChanges(gateway)
@@ -159,7 +159,7 @@ class RegionsApp:
         with self._gateway.index.snapshot() as snapshot:
             joined = joined_as(snapshot)
             heard = stream_position(snapshot, HEARD_PREFIX + region) if region else None
-            told = told_from_here(snapshot, self._gateway.settings.other_regions)
+            told = replicated_from_region(snapshot, self._gateway.settings.other_regions)
             replicated = replicated_from_here(snapshot)
             version = cluster_version(snapshot)
         wall_ms = self._gateway.clock.wall_ms()

@@ -47,7 +47,7 @@ from rucket.model.errors import (
 from rucket.model.names import ID_SIZE_BYTES, BlobId
 from rucket.ports.asgi import IS_ONE_TOO_MANY
 from rucket.ports.cluster import NodeReport
-from rucket.ports.copies import BlobHead, Room
+from rucket.ports.copies import BlobHead, DiskUsage
 from rucket.service.blocking_work import BlockingWork, clean_up
 
 if TYPE_CHECKING:
@@ -55,7 +55,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.asgi import HeaderPairs, Receive, Scope, Send
     from rucket.ports.blobs import BlobWriter
-    from rucket.ports.copies import CopyStore
+    from rucket.ports.copies import ReplicaStore
     from rucket.ports.jobs import JobStatus
     from rucket.ports.log import LogEntry
     from rucket.ports.tasks import Tasks
@@ -95,7 +95,7 @@ async def _permit_all(blob_ids: Sequence[BlobId]) -> removal.Permit:
     return removal.permit_peer_request(None, blob_ids)
 
 
-class CopiesApp:
+class ReplicaApp:
     """The ASGI application for replica requests.
 
     Args:
@@ -113,11 +113,11 @@ class CopiesApp:
 
     def __init__(
         self,
-        store: CopyStore,
+        store: ReplicaStore,
         tasks: Tasks,
         floor_hlc: Callable[[], int],
         report: Callable[[], NodeReport] = NodeReport,
-        room: Callable[[], Room] = lambda: Room(0, 0),
+        room: Callable[[], DiskUsage] = lambda: DiskUsage(0, 0),
         log: Callable[[int], Sequence[LogEntry]] = _no_log,
         jobs: Callable[[], tuple[JobStatus, ...]] = tuple,
         permit_deletion: Callable[[Sequence[BlobId]], Awaitable[removal.Permit]] = _permit_all,
@@ -284,7 +284,7 @@ class CopiesApp:
             if size_bytes < 0:
                 raise _RefusedError(HTTPStatus.BAD_REQUEST, "the CRC32C of the blob is missing")
         device = self._store.device_of(blob_id)
-        copy = _IncomingCopy(self._store, blob_id, size_bytes)
+        copy = _IncomingReplica(self._store, blob_id, size_bytes)
         work: BlockingWork[None] | None = None
         try:
             is_last = False
@@ -301,17 +301,17 @@ class CopiesApp:
 
 
 async def _give_up(
-    tasks: Tasks, device: int, copy: _IncomingCopy, work: BlockingWork[None] | None
+    tasks: Tasks, device: int, copy: _IncomingReplica, work: BlockingWork[None] | None
 ) -> None:
     if work is not None:
         await work.ended()
     await clean_up(tasks, device, copy.abort)
 
 
-class _IncomingCopy:
+class _IncomingReplica:
     """Receives a blob followed by its CRC32C. The methods block and are called sequentially."""
 
-    def __init__(self, store: CopyStore, blob_id: BlobId, size_bytes: int | None) -> None:
+    def __init__(self, store: ReplicaStore, blob_id: BlobId, size_bytes: int | None) -> None:
         self._store = store
         self._blob_id = blob_id
         self._size_bytes = size_bytes

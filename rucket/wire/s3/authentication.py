@@ -25,7 +25,7 @@ from rucket.wire.sigv4.signature import SigningContext, headers_not_signed
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.service.identity.users import Credentials
     from rucket.wire.sigv4.canonical_request import SignedRequest
 
@@ -48,7 +48,7 @@ class Authenticated(msgspec.Struct, frozen=True):
 
 
 def authenticate(
-    gateway: Gateway, request: SignedRequest, now_ms: int, host_bucket: str = ""
+    gateway: ServiceContext, request: SignedRequest, now_ms: int, host_bucket: str = ""
 ) -> Authenticated:
     """Authenticates an incoming request.
 
@@ -71,7 +71,7 @@ def authenticate(
 
 
 def authenticate_account(
-    gateway: Gateway, request: SignedRequest, body_sha256: str, now_ms: int
+    gateway: ServiceContext, request: SignedRequest, body_sha256: str, now_ms: int
 ) -> Authenticated:
     """Authenticates an IAM or STS request (`rucket.wire.iam.api`), whose body hash is known.
 
@@ -88,7 +88,7 @@ def authenticate_account(
 
 
 def _authenticate_by_version_2(
-    gateway: Gateway, request: SignedRequest, now_ms: int, host_bucket: str
+    gateway: ServiceContext, request: SignedRequest, now_ms: int, host_bucket: str
 ) -> Authenticated:
     parsed = version_2.parse(request)
     if not parsed.is_url and (unsigned := carried_headers(request.raw_query)):
@@ -99,7 +99,9 @@ def _authenticate_by_version_2(
     return Authenticated(credentials.requester, context, parsed.access_key_id)
 
 
-def _credentials(gateway: Gateway, access_key_id: str, security_token: str | None) -> Credentials:
+def _credentials(
+    gateway: ServiceContext, access_key_id: str, security_token: str | None
+) -> Credentials:
     credentials = find_credentials(gateway, access_key_id)
     if credentials is None:
         raise InvalidAccessKeyId(AWSAccessKeyId=access_key_id)

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from rucket.ports.asgi import HeaderPairs, Message, Receive, Scope, Send
     from rucket.ports.disk import Buffer
     from rucket.ports.tasks import Tasks
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Response
     from rucket.wire.s3.protocol.request_observer import DeletedKey
 
@@ -73,7 +73,7 @@ class Exchange:
     host_bucket = ""
     bucket_region = b""
 
-    def __init__(self, gateway: Gateway, scope: Scope, receive: Receive, send: Send) -> None:
+    def __init__(self, gateway: ServiceContext, scope: Scope, receive: Receive, send: Send) -> None:
         self.started_s = gateway.clock.monotonic_s()
         self._tasks: Tasks = gateway.tasks
         self._send = send

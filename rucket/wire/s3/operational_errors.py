@@ -30,7 +30,7 @@ _PASSING: Final[dict[type[errors.OperatingError], str]] = {
 }
 
 
-def passing_answer(error: errors.OperatingError) -> errors.S3Error | None:
+def transient_error_response(error: errors.OperatingError) -> errors.S3Error | None:
     """Returns the S3 error for a transient error, or None for any other error."""
     is_exhausted = isinstance(error, errors.DeviceError) and error.is_exhaustion
     if isinstance(error, errors.OverloadedError) or is_exhausted:

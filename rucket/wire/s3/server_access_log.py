@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
     from rucket.model.records import BucketInfo
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.wire.s3.protocol.copy_source import CopySource
     from rucket.wire.s3.protocol.request_observer import DeletedKey, RequestReport
 
@@ -86,7 +86,7 @@ _BUCKET_NAME: Final = re.compile(r"(?:Get|Put|Delete)(?:Bucket)?(\w+?)(?:Configu
 class ServerAccessLog:
     """Formats the log lines for requests to buckets that have logging enabled."""
 
-    def __init__(self, gateway: Gateway) -> None:
+    def __init__(self, gateway: ServiceContext) -> None:
         self._gateway = gateway
         self._region = gateway.settings.region
         self._second, self._second_text = -1, ""

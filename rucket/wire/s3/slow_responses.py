@@ -32,7 +32,7 @@ _DOCUMENT_SIZE_BYTES_MAX: Final = 32 * 1024
 _DECLARATION: Final = DECLARATION.encode()
 
 
-async def answer_in_time(
+async def respond_with_keepalive(
     tasks: Tasks, work: Coroutine[Any, Any, S3Response], silence_s_max: float
 ) -> S3Response:
     """Returns the response of `work` if it finishes in time, or else a streaming keepalive
@@ -43,7 +43,7 @@ async def answer_in_time(
             disconnects.
         silence_s_max: the maximum time for which the client receives nothing.
     """
-    answer = _ComingAnswer(tasks, work)
+    answer = _PendingResponse(tasks, work)
     try:
         if await answer.comes_within(silence_s_max):
             return answer.response
@@ -54,7 +54,7 @@ async def answer_in_time(
     return S3Response(headers=headers, body=_pieces(answer, silence_s_max))
 
 
-class _ComingAnswer:
+class _PendingResponse:
     """A background task whose response can be awaited repeatedly with a timeout."""
 
     def __init__(self, tasks: Tasks, work: Coroutine[Any, Any, S3Response]) -> None:
@@ -91,7 +91,7 @@ class _ComingAnswer:
             self._ended.set_result(None)
 
 
-async def _pieces(answer: _ComingAnswer, silence_s_max: float) -> AsyncIterator[bytes]:
+async def _pieces(answer: _PendingResponse, silence_s_max: float) -> AsyncIterator[bytes]:
     try:
         yield _DECLARATION
         left = SIZE_BYTES - len(_DECLARATION)

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from rucket.ports.disk import Buffer
-    from rucket.ports.http_peer import PeerAnswer
+    from rucket.ports.http_peer import PeerResponse
     from rucket.wire.s3_client.peer import S3Peer
 
 _ATTEMPTS_MAX: Final = 5
@@ -22,7 +22,7 @@ _RETRY_S: Final = 0.5
 _NOT_FOUND: Final = frozenset({"NoSuchKey", "NotFound"})
 
 
-class S3Place(NamedTuple):
+class S3Location(NamedTuple):
     """The location of backups in another store.
 
     Attributes:
@@ -36,7 +36,7 @@ class S3Place(NamedTuple):
 class BackupBucket:
     """Sends requests for the keys under one prefix. All calls block."""
 
-    def __init__(self, peer: S3Peer, place: S3Place, sleep: Callable[[float], None]) -> None:
+    def __init__(self, peer: S3Peer, place: S3Location, sleep: Callable[[float], None]) -> None:
         self._peer = peer
         self._place = place
         self._sleep = sleep
@@ -50,7 +50,7 @@ class BackupBucket:
         body: Buffer = b"",
         *,
         before_attempt: Callable[[], None] = lambda: None,
-    ) -> PeerAnswer:
+    ) -> PeerResponse:
         """Sends a request, and retries it after transient errors.
 
         Args:

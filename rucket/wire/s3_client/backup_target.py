@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from rucket.model.errors import BackupTargetError, S3Error
 from rucket.ports.backup_target import BLOBS, ListedFile
 from rucket.service.bucket_replication.targets import ReplicaRefusedError
-from rucket.wire.s3_client.backup_bucket import BackupBucket, S3Place
+from rucket.wire.s3_client.backup_bucket import BackupBucket, S3Location
 from rucket.wire.s3_client.backup_lock import PERIOD_S, S3BackupLock
 from rucket.wire.s3_client.listing_progress import (
     IncompleteListingError,
@@ -41,7 +41,7 @@ class S3BackupTarget:
     def __init__(
         self,
         peer: S3Peer,
-        place: S3Place,
+        place: S3Location,
         threads: Threads,
         random: Random,
         sleep: Callable[[float], None],

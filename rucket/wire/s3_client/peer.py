@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.clock import Clock
     from rucket.ports.disk import Buffer
-    from rucket.ports.http_peer import HttpPeer, PeerAnswer, PeerCall
+    from rucket.ports.http_peer import HttpPeer, PeerCall, PeerResponse
     from rucket.ports.tasks import Tasks
 
 T = TypeVar("T")
@@ -93,7 +93,7 @@ class S3Peer:
         query: Mapping[str, str] | None = None,
         headers: Mapping[str, str] | None = None,
         body: bytes = b"",
-    ) -> PeerAnswer:
+    ) -> PeerResponse:
         """Sends a request with a small body and returns the response.
 
         Raises:
@@ -112,7 +112,7 @@ class S3Peer:
         query: Mapping[str, str] | None = None,
         headers: Mapping[str, str] | None = None,
         body: Buffer = b"",
-    ) -> PeerAnswer:
+    ) -> PeerResponse:
         """Like `ask`, but blocks the calling thread."""
         digest = hashlib.sha256(body).hexdigest()
         request = self._request(method, bucket, key, query, headers, len(body), digest)
@@ -129,7 +129,7 @@ class S3Peer:
         headers: Mapping[str, str],
         size_bytes: int,
         body: AsyncGenerator[Buffer],
-    ) -> PeerAnswer:
+    ) -> PeerResponse:
         """Like `ask`, for a PUT with a streamed body of any size.
 
         Raises:
@@ -152,7 +152,7 @@ class S3Peer:
                 raise
         return _checked(answer)
 
-    def _ask(self, request: PeerRequest, body: Buffer) -> PeerAnswer:
+    def _ask(self, request: PeerRequest, body: Buffer) -> PeerResponse:
         call = self.peer.begin(request)
         if body:
             _is_taken(call, body)
@@ -201,7 +201,7 @@ def _is_taken(call: PeerCall, piece: Buffer) -> bool:
     return True
 
 
-def _checked(answer: PeerAnswer) -> PeerAnswer:
+def _checked(answer: PeerResponse) -> PeerResponse:
     """Returns a successful response, or raises the exception that corresponds to its error."""
     is_error = answer.status // 100 != 2  # noqa: PLR2004 - 2xx
     if not is_error and b"<Error>" not in answer.body[:1024]:
@@ -218,7 +218,7 @@ def _checked(answer: PeerAnswer) -> PeerAnswer:
     raise ReplicaRefusedError(text, code)
 
 
-def _expected_region(answer: PeerAnswer) -> str:
+def _expected_region(answer: PeerResponse) -> str:
     named = _REGION_IN_BODY.search(answer.body)
     region = answer.headers.get("x-amz-bucket-region") or (
         named[1].decode("latin-1") if named else ""

@@ -31,9 +31,9 @@ from rucket.model.records import PartSummary, Retention
 from rucket.service.bucket_replication.target_users import may_use_target
 from rucket.service.bucket_replication.targets import (
     ReplicaRefusedError,
-    ReplicaThere,
     TargetAwayError,
     TargetFailedError,
+    TargetVersion,
 )
 from rucket.service.reading import ByteSpan, ContentStream
 from rucket.service.s3.objects import open_object
@@ -61,7 +61,7 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
     from rucket.ports.index import Snapshot
     from rucket.service.bucket_replication.targets import SourceVersion
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.wire.s3_client.peer import S3Peer
 
 PUT_SIZE_BYTES_MAX: Final = 5 * 1024**3
@@ -91,7 +91,7 @@ class RemoteTarget:
         wait_s: returns the throttling delay before a given number of bytes may be sent.
     """
 
-    gateway: Gateway
+    gateway: ServiceContext
     name: str
     peer: S3Peer
     wait_s: Callable[[int], float]
@@ -182,9 +182,9 @@ class RemoteTarget:
         newest = answer.headers.get(ORIGINAL)
         return next((each for each in sources if each.metadata.version_id.hex() == newest), None)
 
-    async def list_versions(self, place: Place, key: str) -> Sequence[ReplicaThere]:
+    async def list_versions(self, place: Place, key: str) -> Sequence[TargetVersion]:
         """See `ReplicaTarget.list_versions`."""
-        found: dict[ReplicaThere, None] = {}  # ordered, and without entries that pages repeat
+        found: dict[TargetVersion, None] = {}  # ordered, and without entries that pages repeat
         query = {"versions": "", "prefix": key, "encoding-type": "url"}
         marker: dict[str, str] = {}
         progress = ListingProgress()
@@ -198,7 +198,7 @@ class RemoteTarget:
                 own = [each for each in versions if unquote_plus(each.required_text("Key")) == key]
                 count_before = len(found)
                 found |= dict.fromkeys(
-                    ReplicaThere(
+                    TargetVersion(
                         (each.optional_text("ETag") or "").strip('"'),
                         each.required_text("VersionId"),
                         each.name == "DeleteMarker",

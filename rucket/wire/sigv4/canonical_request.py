@@ -30,8 +30,8 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 
-_REMEMBERED_PARAMETERS_MAX = 1024
-_REMEMBERED_PARAMETER_LENGTH_MAX = 256
+_CACHED_PARAMETERS_MAX = 1024
+_CACHED_PARAMETER_LENGTH_MAX = 256
 
 
 class SignedRequest(msgspec.Struct, frozen=True):
@@ -72,7 +72,7 @@ def canonical_query(raw_query: bytes) -> str:
         # Clients control the cache keys, so long parameters are not cached.
         read = (
             _canonical_parameter
-            if len(parameter) > _REMEMBERED_PARAMETER_LENGTH_MAX
+            if len(parameter) > _CACHED_PARAMETER_LENGTH_MAX
             else _remembered_parameter
         )
         if parameter:
@@ -88,7 +88,7 @@ def _canonical_parameter(parameter: bytes) -> tuple[str, str]:
     return uri_encode(name), uri_encode(value)
 
 
-_remembered_parameter = lru_cache(maxsize=_REMEMBERED_PARAMETERS_MAX)(_canonical_parameter)
+_remembered_parameter = lru_cache(maxsize=_CACHED_PARAMETERS_MAX)(_canonical_parameter)
 
 
 def canonical_headers(headers: Mapping[str, str], signed_headers: tuple[str, ...]) -> str:

@@ -47,8 +47,8 @@ if TYPE_CHECKING:
     from rucket.wire.sigv4.canonical_request import SignedRequest
 
 
-_REMEMBERED_CLAIMS_MAX = 1024
-_REMEMBERED_CLAIM_LENGTH_MAX = 512
+_CACHED_CLAIMS_MAX = 1024
+_CACHED_CLAIM_LENGTH_MAX = 512
 
 
 class _Claim(msgspec.Struct, frozen=True):
@@ -85,7 +85,7 @@ def parse(
     headers = request.headers
     text, signature = _split_signature(headers["authorization"])
     # Clients control the cache keys, so long values are not cached.
-    is_long = len(text) > _REMEMBERED_CLAIM_LENGTH_MAX
+    is_long = len(text) > _CACHED_CLAIM_LENGTH_MAX
     read = _read_claim if is_long else _remembered_claim
     claim = read(text, region, services)
     if not signature:
@@ -162,7 +162,7 @@ def _read_claim(text: str, region: str, services: frozenset[str]) -> _Claim:
     return _Claim(scope=scope, signed_headers=names, signed=signed)
 
 
-_remembered_claim = lru_cache(maxsize=_REMEMBERED_CLAIMS_MAX)(_read_claim)
+_remembered_claim = lru_cache(maxsize=_CACHED_CLAIMS_MAX)(_read_claim)
 
 
 def _unsupported(scheme: str, value: str) -> S3Error:

@@ -47,8 +47,8 @@ _REQUIRED = (
 )
 _PAYLOAD_HASH = "x-amz-content-sha256"
 _NEEDNT_BE_SIGNED = frozenset({_PAYLOAD_HASH})
-_REMEMBERED_CLAIMS_MAX = 1024
-_REMEMBERED_CLAIM_LENGTH_MAX = 512
+_CACHED_CLAIMS_MAX = 1024
+_CACHED_CLAIM_LENGTH_MAX = 512
 
 
 class _Claim(msgspec.Struct, frozen=True):
@@ -83,7 +83,7 @@ def parse(request: SignedRequest, region: str) -> ParsedSignature:
     if not signature:
         raise _incomplete()
     # Clients control the cache keys, so long queries are not cached.
-    is_long = len(raw_claim) > _REMEMBERED_CLAIM_LENGTH_MAX
+    is_long = len(raw_claim) > _CACHED_CLAIM_LENGTH_MAX
     claim = _read_claim(raw_claim, region) if is_long else _remembered_claim(raw_claim, region)
     headers = request.headers
     check_headers_are_signed(headers, claim.signed | _NEEDNT_BE_SIGNED)
@@ -188,7 +188,7 @@ def _read_claim(raw_claim: bytes, region: str) -> _Claim:
     )
 
 
-_remembered_claim = lru_cache(maxsize=_REMEMBERED_CLAIMS_MAX)(_read_claim)
+_remembered_claim = lru_cache(maxsize=_CACHED_CLAIMS_MAX)(_read_claim)
 
 
 def _parameters(raw_claim: bytes) -> dict[str, str]:

@@ -37,7 +37,7 @@ _DEFAULT_REGION = "us-east-1"
 _CREDENTIAL_LENGTH_MAX = 256
 _SCOPE_SEPARATORS = 4
 _DAY_LENGTH = 8
-_REMEMBERED_KEYS_MAX = 1024
+_CACHED_KEYS_MAX = 1024
 _BLOCK_SIZE_BYTES = 64
 _INNER = bytes(byte ^ 0x36 for byte in range(256))
 _OUTER = bytes(byte ^ 0x5C for byte in range(256))
@@ -195,7 +195,7 @@ def headers_not_signed(names: Iterable[str]) -> AccessDenied:
     )
 
 
-@lru_cache(maxsize=_REMEMBERED_KEYS_MAX)
+@lru_cache(maxsize=_CACHED_KEYS_MAX)
 def signing_key(secret_access_key: str, day: str, region: str, service: str) -> bytes:
     """Derive the 32-byte signing key."""
     key = f"AWS4{secret_access_key}".encode()
@@ -218,7 +218,7 @@ def sign(key: bytes, text: str) -> str:
     return outer.hexdigest()
 
 
-@lru_cache(maxsize=_REMEMBERED_KEYS_MAX)
+@lru_cache(maxsize=_CACHED_KEYS_MAX)
 def _keyed_hashes(key: bytes) -> tuple[Hash, Hash]:
     block = key.ljust(_BLOCK_SIZE_BYTES, b"\0")
     return hashlib.sha256(block.translate(_INNER)), hashlib.sha256(block.translate(_OUTER))

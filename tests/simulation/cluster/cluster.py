@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 
     from rucket.ports.log import LogEntry
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from tests.simulation.cluster.plan import Plan
     from tests.simulation.http_exchange import RunningGateway
     from tests.simulator.trace import Trace
@@ -261,7 +261,7 @@ class Cluster:
         return False
 
     async def administer(
-        self, command: Callable[[Gateway], Awaitable[object]], is_done: Callable[[], bool]
+        self, command: Callable[[ServiceContext], Awaitable[object]], is_done: Callable[[], bool]
     ) -> None:
         """Sends an administrative command to random nodes until it has taken effect."""
 

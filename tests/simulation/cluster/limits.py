@@ -27,7 +27,7 @@ ORPHAN_INTERVAL_S: Final = 3.0
 def small_limits(*, has_short_journals: bool) -> Iterator[None]:
     """Shortens the product's timers and lowers its batch sizes for the duration of a run."""
     limits = [
-        (replica_repair, "ON_ITS_WAY_MS", 1000),
+        (replica_repair, "IN_FLIGHT_GRACE_MS", 1000),
         (replica_repair, "COMPARISON_INTERVAL_S", 15.0),
         (replica_repair, "RETRY_S", 2.0),
         (reencoding, "LOOK_S_MIN", 2.0),

@@ -14,7 +14,7 @@ from tests.simulator.process import Process
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from tests.simulation.cluster.cluster import Cluster
     from tests.simulation.role import Role
     from tests.simulator.machine import SimulatedMachine
@@ -79,7 +79,7 @@ class Node(NodeWorld):
             return applied_position(snapshot)[0]
 
     @contextmanager
-    def onlooker(self) -> Iterator[Gateway]:
+    def onlooker(self) -> Iterator[ServiceContext]:
         """A gateway in a short-lived process that no fault affects, for commands and checks."""
         self._onlooker_count += 1
         process = Process(self.scheduler, f"{self.prefix}onlooker-{self._onlooker_count}")

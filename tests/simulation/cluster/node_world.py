@@ -8,36 +8,36 @@ from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
-from rucket.cluster.absences import Absences
+from rucket.cluster.absences import DownNodeTracker
 from rucket.cluster.blobs.replica_repair import RepairPorts, ReplicaRepairer
 from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
-from rucket.cluster.blobs.surplus_replicas import ExcessCopyPorts, ExcessCopyRemover
+from rucket.cluster.blobs.surplus_replicas import SurplusReplicaPorts, SurplusReplicaRemover
 from rucket.cluster.blobs.widening import WideningPolicy
 from rucket.cluster.fitting import FitOfBlobs
-from rucket.cluster.gc_watermark import floor_of_all, floor_of_member
-from rucket.cluster.log.history_reader import ClusterLog, read_for_others
-from rucket.cluster.log.replicated_log import MemberPorts, ReplicatedLog
-from rucket.cluster.log.snapshot_install import SeedPlaces, begin_with_seed
+from rucket.cluster.gc_watermark import cluster_watermark, node_watermark
+from rucket.cluster.log.history_reader import ClusterLogReader, read_for_others
+from rucket.cluster.log.replicated_log import ReplicatedLog, ReplicatedLogPorts
+from rucket.cluster.log.snapshot_install import SnapshotPaths, begin_with_seed
 from rucket.cluster.members import Members
-from rucket.daemon.membership.cluster_nodes import describe_itself, follow_nodes, read_cluster
-from rucket.daemon.membership.failure_detection import OwnState, decide_who_is_out
-from rucket.daemon.membership.index_freshness import CurrentIndex
-from rucket.daemon.membership.version_upgrade import NodeOfCluster, raise_with_others
+from rucket.daemon.membership.cluster_nodes import follow_nodes, publish_node_settings, read_cluster
+from rucket.daemon.membership.failure_detection import OwnState, mark_nodes_out
+from rucket.daemon.membership.index_freshness import IndexFreshness
+from rucket.daemon.membership.version_upgrade import KnownVersions, raise_with_others
 from rucket.jobs.checkpoints import Checkpointing
 from rucket.jobs.compaction import PacedCompaction, close_removed_segments, named_blobs
 from rucket.jobs.garbage import orphans_job
 from rucket.jobs.missed_deletions import MissedDeletions
-from rucket.jobs.reencoding import Refitting
+from rucket.jobs.reencoding import ReencodeJob
 from rucket.model.errors import StorageFullError
 from rucket.net.commit_server import CommitServer
 from rucket.ports.cluster import NodeReport
-from rucket.ports.copies import Room
+from rucket.ports.copies import DiskUsage
 from rucket.ports.jobs import JobName
 from rucket.state.rows import applied_position
-from rucket.store.checkpoints.keeping import CheckpointKeeper, LogNeededByCheckpoints
-from rucket.store.index.stamping_index import StampingIndex
-from rucket.store.lease_files import LeaseFiles
-from rucket.store.log_cursors import LogNeededByCursors, LogNeededByStreams
+from rucket.store.checkpoints.keeping import CheckpointKeeper, CheckpointLogRetention
+from rucket.store.index.stamping_index import ChangeTrackingIndex
+from rucket.store.lease_files import WatermarkFiles
+from rucket.store.log_cursors import CursorLogRetention, StreamLogRetention
 from rucket.store.store import Store
 from rucket.store.sync_strategy import SyncMode, SyncStrategy
 from rucket.store.wal.reader import log_bytes_after
@@ -62,13 +62,13 @@ if TYPE_CHECKING:
     from rucket.jobs.runner import Job
     from rucket.ports.blobs import Blobs
     from rucket.ports.log import LogEntry
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from tests.simulation.cluster.cluster import Cluster
     from tests.simulation.role import Role
 
 JOURNAL = "/data/consensus"
 CHECKPOINTS = "/data/checkpoints"
-PLACES = SeedPlaces("/data/seed", CHECKPOINTS, LOG_DIRECTORY)
+PLACES = SnapshotPaths("/data/seed", CHECKPOINTS, LOG_DIRECTORY)
 _LEASES = "/data/run/leases"
 _BACKLOG_BYTES_MAX = 256 * 1024
 _STREAM_BACKLOG_BYTES_MAX = 1024**4
@@ -252,7 +252,7 @@ class NodeWorld(World):
         log = ReplicatedLog(
             self.name,
             self.described.members,
-            MemberPorts(
+            ReplicatedLogPorts(
                 disk,
                 PLACES,
                 commands,
@@ -264,11 +264,11 @@ class NodeWorld(World):
                 random,
             ),
         )
-        index = StampingIndex(machine.index_file.open(process), self._row_stamps)
+        index = ChangeTrackingIndex(machine.index_file.open(process), self._row_stamps)
         needed = [
-            LogNeededByCheckpoints(disk, CHECKPOINTS),
-            LogNeededByCursors(self._cursors(process), commands, _BACKLOG_BYTES_MAX),
-            LogNeededByStreams(
+            CheckpointLogRetention(disk, CHECKPOINTS),
+            CursorLogRetention(self._cursors(process), commands, _BACKLOG_BYTES_MAX),
+            StreamLogRetention(
                 partial(machine.index_file.open, process), commands, _STREAM_BACKLOG_BYTES_MAX
             ),
         ]
@@ -289,7 +289,7 @@ class NodeWorld(World):
         tasks.spawn_essential(self._flush_often(store, tasks), "flushes")
         follow = follow_nodes(tasks, index, self.described, update, lambda: log.members)
         tasks.spawn_essential(follow, "nodes")
-        node = NodeOfCluster(self.name, log, cluster.versions)
+        node = KnownVersions(self.name, log, cluster.versions)
         raising = raise_with_others(tasks, store, index, random, node)
         tasks.spawn_essential(raising, "version")
         await CommitServer(store, self.network.attach(process), log.view).listen(NODE_ENDPOINT)
@@ -340,9 +340,9 @@ class NodeWorld(World):
         served = self.serving_blobs()
         assert served is not None, "it has just answered"
         process, _ = served
-        leases = LeaseFiles(self._disk(process), _LEASES, self.machine.clock, self._lease_s)
+        leases = WatermarkFiles(self._disk(process), _LEASES, self.machine.clock, self._lease_s)
         index = self.machine.index_file.open(process)
-        return floor_of_member(index, leases.lowest_floor_hlc, SimulatedThreads(process))()
+        return node_watermark(index, leases.lowest_floor_hlc, SimulatedThreads(process))()
 
     def read_log(self, after: int) -> Sequence[LogEntry]:
         """Records for another node; asked of a process that runs."""
@@ -352,10 +352,10 @@ class NodeWorld(World):
         open_index = partial(self.machine.index_file.open, process)
         return read_for_others(self._disk(process), LOG_DIRECTORY, open_index, after)
 
-    def _log_of_events(self, process: Process) -> ClusterLog:
-        return ClusterLog(super()._log_of_events(process), self.members_of(process))
+    def _log_of_events(self, process: Process) -> ClusterLogReader:
+        return ClusterLogReader(super()._log_of_events(process), self.members_of(process))
 
-    def _make_gateway(self, process: Process, devices: Any = None) -> Gateway:
+    def _make_gateway(self, process: Process, devices: Any = None) -> ServiceContext:
         gateway = super()._make_gateway(process, devices)
         if process is not self.clients:
             members = self.members_of(process)
@@ -370,20 +370,24 @@ class NodeWorld(World):
 
     # --- maintenance
 
-    def _maintain(self, gateway: Gateway, process: Process) -> None:
+    def _maintain(self, gateway: ServiceContext, process: Process) -> None:
         members = self.members_of(process)
 
         def refresh() -> None:
             known = read_cluster(gateway.index, self.described)
             members.update(known.nodes, known.policy)
 
-        current_index = CurrentIndex(gateway, refresh)
+        current_index = IndexFreshness(gateway, refresh)
         keeping, surplus = self._copy_keeping(gateway, process, current_index)
         fit = FitOfBlobs(self._serving[process], members)
         widening = WideningPolicy(
-            members, self.cluster.redundancy, self.machine.clock, OUT_AFTER_S, lambda: Room(0, 1)
+            members,
+            self.cluster.redundancy,
+            self.machine.clock,
+            OUT_AFTER_S,
+            lambda: DiskUsage(0, 1),
         )
-        refitting = Refitting(gateway, fit, self.repair, _COPYING_BYTES_PER_S, widening=widening)
+        refitting = ReencodeJob(gateway, fit, self.repair, _COPYING_BYTES_PER_S, widening=widening)
         log = LogTail(self._disk(process), LOG_DIRECTORY)
         jobs = [
             *self._jobs(gateway, process),
@@ -396,22 +400,24 @@ class NodeWorld(World):
         run_jobs(gateway, jobs)
         spawn = gateway.tasks.spawn_essential
         spawn(current_index.watch(), "current index")
-        absences = Absences(OUT_AFTER_S, 1.0)
-        own = OwnState(lambda: Room(0, 1), self._serving[process].accepts_copies, self.repair)
-        deciding = decide_who_is_out(gateway, gateway.index, members, absences, own)
+        absences = DownNodeTracker(OUT_AFTER_S, 1.0)
+        own = OwnState(lambda: DiskUsage(0, 1), self._serving[process].accepts_copies, self.repair)
+        deciding = mark_nodes_out(gateway, gateway.index, members, absences, own)
         spawn(deciding, "nodes out")
         spawn(
-            describe_itself(gateway, gateway.index, self.described, surplus),  # type: ignore[arg-type]
+            publish_node_settings(gateway, gateway.index, self.described, surplus),  # type: ignore[arg-type]
             "description",
         )
 
     def _floors(self, process: Process) -> Callable[[], int | None]:
-        leases = LeaseFiles(self._disk(process), _LEASES, self.machine.clock, self._lease_s)
+        leases = WatermarkFiles(self._disk(process), _LEASES, self.machine.clock, self._lease_s)
         members = self.members_of(process)
         silence_s_max = min(self._lease_s, OUT_AFTER_S)
-        return floor_of_all(leases.lowest_floor_hlc, members, self.machine.clock, silence_s_max)
+        return cluster_watermark(
+            leases.lowest_floor_hlc, members, self.machine.clock, silence_s_max
+        )
 
-    def _checkpoints(self, gateway: Gateway, process: Process) -> Job:
+    def _checkpoints(self, gateway: ServiceContext, process: Process) -> Job:
         """A checkpoint is due whenever there is news."""
         index, disk = self.machine.index_file.open(process), self._disk(process)
         checkpointing = Checkpointing(
@@ -428,8 +434,8 @@ class NodeWorld(World):
         return checkpointing.job(_CHECKPOINT_INTERVAL_S)
 
     def _copy_keeping(
-        self, gateway: Gateway, process: Process, is_current: CurrentIndex
-    ) -> tuple[PacedCompaction, ExcessCopyRemover]:
+        self, gateway: ServiceContext, process: Process, is_current: IndexFreshness
+    ) -> tuple[PacedCompaction, SurplusReplicaRemover]:
         index, clock = self.machine.index_file.open(process), self.machine.clock
         own = self._serving[process]
         members = self.members_of(process)
@@ -446,8 +452,8 @@ class NodeWorld(World):
                 is_current=is_current,
             )
         )
-        surplus = ExcessCopyRemover(
-            ExcessCopyPorts(
+        surplus = SurplusReplicaRemover(
+            SurplusReplicaPorts(
                 own=own,
                 members=members,
                 is_named=lambda blob_id: any(True for _ in named_blobs(index, blob_id)),

@@ -7,7 +7,7 @@ from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rucket.cluster import gc_watermark
-from rucket.cluster.absences import Absences
+from rucket.cluster.absences import DownNodeTracker
 from rucket.cluster.blobs import census, replica_repair
 from rucket.cluster.blobs.replica_repair import ReplicaRepairer
 from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
@@ -43,8 +43,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
 _update = Members.update
-_ask_floor = gc_watermark._SeenMember.ask
-_message_again = remote_commits._Question.message_again
+_ask_floor = gc_watermark._ReportedWatermark.ask
+_message_again = remote_commits._PendingRequest.message_again
 
 
 class PlantedBug(NamedTuple):
@@ -143,7 +143,7 @@ PLANTED_BUGS: dict[str, PlantedBug] = {
     "a refused repeat of a commit counts as failed": PlantedBug(
         "refused-repeat",
         TooFewCopiesError,
-        [(remote_commits._Question, "message_again", _repeat_as_first_attempt)],
+        [(remote_commits._PendingRequest, "message_again", _repeat_as_first_attempt)],
     ),
     "orphans are removed on all nodes by one clock": PlantedBug(
         "clock-step-before-commit", TooFewCopiesError, [(garbage, "_abandon", _delete_everywhere)]
@@ -155,7 +155,7 @@ PLANTED_BUGS: dict[str, PlantedBug] = {
         "full-node", GarbageRemainsError, [(StallDetector, "stalled_s", _do_nothing)]
     ),
     "a dead node stalls garbage collection": PlantedBug(
-        "dead-node", GarbageRemainsError, [(gc_watermark._SeenMember, "ask", _wait_for_ever)]
+        "dead-node", GarbageRemainsError, [(gc_watermark._ReportedWatermark, "ask", _wait_for_ever)]
     ),
     "copies on a dead device count as present": PlantedBug(
         "dead-device",
@@ -171,7 +171,7 @@ PLANTED_BUGS: dict[str, PlantedBug] = {
         [(ClusterMap, "domain_spare_count", lambda *_: None)],
     ),
     "a returning zone gets no grace period": PlantedBug(
-        "returning-zone", WronglyOutError, [(Absences, "defer_awaited", lambda *_: None)]
+        "returning-zone", WronglyOutError, [(DownNodeTracker, "defer_awaited", lambda *_: None)]
     ),
     "blobs are never widened again": PlantedBug(
         "returning-node", NotWidenedError, [(WideningPolicy, "is_too_narrow", lambda *_: False)]
@@ -193,10 +193,10 @@ PLANTED_BUGS: dict[str, PlantedBug] = {
         "dead-device", NotRepairedError, [(ReplicaRepairer, "_build_fragment", lambda *_: iter(()))]
     ),
     "a dead node is never marked out": PlantedBug(
-        "returning-node", NotRepairedError, [(Absences, "next_change", lambda *_: None)]
+        "returning-node", NotRepairedError, [(DownNodeTracker, "next_change", lambda *_: None)]
     ),
     "a node that is back stays out": PlantedBug(
-        "returning-node", NotRepairedError, [(Absences, "_why_it_counts", lambda *_: "")]
+        "returning-node", NotRepairedError, [(DownNodeTracker, "_why_it_counts", lambda *_: "")]
     ),
     "new nodes are not noticed": PlantedBug(
         "paused-growth",

@@ -1,4 +1,4 @@
-"""Ways between the blobs of simulated nodes: the `Member` port, with delays, breaks and refusals.
+"""Ways between the blobs of simulated nodes: the `BlobPeer` port, with delays, breaks and refusals.
 
 ::
 
@@ -23,7 +23,7 @@ from rucket.model.errors import (
     OperatingError,
 )
 from rucket.ports.cluster import NodeReport, NodeWork
-from rucket.ports.copies import BlobHead, Room
+from rucket.ports.copies import BlobHead, DiskUsage
 from tests.simulator.errors import ProcessKilled, SimulationError
 
 if TYPE_CHECKING:
@@ -104,7 +104,7 @@ class Ways:
 
 
 class Way:
-    """The `Member` port."""
+    """The `BlobPeer` port."""
 
     def __init__(self, ways: Ways, name: str) -> None:
         self.name = name
@@ -114,7 +114,7 @@ class Way:
 
     @property
     def is_away(self) -> bool:
-        """See `Member.is_away`. True for a while after a failed request, and while heartbeats
+        """See `BlobPeer.is_away`. True for a while after a failed request, and while heartbeats
         would fail.
         """
         now_s = self._ways.node.scheduler.now_s
@@ -140,7 +140,7 @@ class Way:
 
     @property
     def is_unwell(self) -> bool:
-        """See `Member.is_unwell`."""
+        """See `BlobPeer.is_unwell`."""
         return self.is_away
 
     def _ask(self, question: Callable[[NodeWorld, Any], T]) -> T:
@@ -181,7 +181,7 @@ class Way:
     def send(
         self, blob_id: BlobId, size_bytes: int | None, ended: Callable[[bool], None]
     ) -> _Upload:
-        """See `Member.send`."""
+        """See `BlobPeer.send`."""
 
         def take(pieces: Sequence[bytes]) -> bool:
             def write(_: NodeWorld, own: Any) -> None:
@@ -201,14 +201,14 @@ class Way:
         return _Upload(self._ways, take, ended)
 
     def send_batch(self, batch: bytes, ended: Callable[[bool], None]) -> None:
-        """See `Member.send_batch`."""
+        """See `BlobPeer.send_batch`."""
         copies = decode_batch(batch)
         self._ways.send(
             Delivery(lambda: self._has_done(lambda _, own: own.take_copies(copies)), ended)
         )
 
     def delete_soon(self, blob_ids: Sequence[BlobId]) -> None:
-        """See `Member.delete_soon`."""
+        """See `BlobPeer.delete_soon`."""
         doomed = list(blob_ids)
 
         def delete(_: NodeWorld, own: Any) -> None:
@@ -220,7 +220,7 @@ class Way:
     # --- questions
 
     def read(self, blob_id: BlobId, offset: int, size_bytes: int) -> bytes:
-        """See `Member.read`."""
+        """See `BlobPeer.read`."""
 
         def read(_: NodeWorld, own: Any) -> bytes:
             reader = own.open(blob_id)
@@ -235,37 +235,37 @@ class Way:
             raise DeviceError(f"node {self.name} answers: {error}") from error
 
     def read_soon(self, blob_id: BlobId, offset: int, size_bytes: int) -> _Reading:
-        """See `Member.read_soon`."""
+        """See `BlobPeer.read_soon`."""
         is_slow = self._ways.random.random() < _SLOW_RATE
         return _Reading(lambda: self.read(blob_id, offset, size_bytes), is_slow=is_slow)
 
     def sizes(self, blob_ids: Sequence[BlobId]) -> list[int | None]:
-        """See `Member.sizes`."""
+        """See `BlobPeer.sizes`."""
         heads = self._ask(lambda _, own: [own.head_of(each, 0) for each in blob_ids])
         return [head and head.size_bytes for head in heads]
 
     def floor_hlc(self) -> int:
-        """See `Member.floor_hlc`."""
+        """See `BlobPeer.floor_hlc`."""
         return self._ask(lambda far, _: far.floor_hlc())
 
     def heads(self, blob_ids: Sequence[BlobId]) -> list[BlobHead | None]:
-        """See `Member.heads`."""
+        """See `BlobPeer.heads`."""
         return self._ask(lambda _, own: [own.head_of(each, HEAD_SIZE_BYTES) for each in blob_ids])
 
     def report(self) -> NodeReport:
-        """See `Member.report`."""
+        """See `BlobPeer.report`."""
         return self._ask(lambda far, _own: far.repair.report)
 
     def work(self) -> NodeWork:
-        """See `Member.work`."""
+        """See `BlobPeer.work`."""
         return self._ask(lambda _far, _own: NodeWork())
 
-    def room(self) -> Room:
-        """See `Member.room`."""
-        return self._ask(lambda _far, _own: Room(0, 1))
+    def room(self) -> DiskUsage:
+        """See `BlobPeer.room`."""
+        return self._ask(lambda _far, _own: DiskUsage(0, 1))
 
     def log(self, after: int) -> Sequence[LogEntry]:
-        """See `Member.log`."""
+        """See `BlobPeer.log`."""
         try:
             return self._ask(lambda far, _: far.read_log(after))
         except LogPositionLostError as error:
@@ -289,7 +289,7 @@ class _Reading:
 
 
 class _Upload:
-    """The `CopyUpload` port."""
+    """The `ReplicaUpload` port."""
 
     def __init__(
         self, ways: Ways, take: Callable[[Sequence[bytes]], bool], ended: Callable[[bool], None]
@@ -301,17 +301,17 @@ class _Upload:
         self._is_over = False
 
     def write(self, piece: bytes) -> None:
-        """See `CopyUpload.write`."""
+        """See `ReplicaUpload.write`."""
         self._pieces.append(bytes(piece))
 
     def finish(self) -> None:
-        """See `CopyUpload.finish`."""
+        """See `ReplicaUpload.finish`."""
         if not self._is_over:
             self._is_over = True
             self._ways.send(Delivery(lambda: self._take(self._pieces), self._ended))
 
     def abort(self) -> None:
-        """See `CopyUpload.abort`."""
+        """See `ReplicaUpload.abort`."""
         if not self._is_over:
             self._is_over = True
             self._ended(False)  # noqa: FBT003 -- a port calls it

@@ -32,12 +32,12 @@ from typing import TYPE_CHECKING, Any
 from rucket.cluster.consensus import journal
 from rucket.cluster.consensus.engine import Timing, prepare
 from rucket.cluster.log import catch_up, lease_holder, raft_log_storage
-from rucket.cluster.log.consensus_state import BeginsAgainError
-from rucket.cluster.log.replicated_log import MemberPorts, ReplicatedLog
-from rucket.cluster.log.snapshot_install import SeedPlaces, begin_with_seed
+from rucket.cluster.log.consensus_state import RestartRequiredError
+from rucket.cluster.log.replicated_log import ReplicatedLog, ReplicatedLogPorts
+from rucket.cluster.log.snapshot_install import SnapshotPaths, begin_with_seed
 from rucket.config.cluster import ClusterSettings
 from rucket.daemon.membership import cluster_nodes
-from rucket.daemon.membership.cluster_nodes import describe_itself, follow_nodes
+from rucket.daemon.membership.cluster_nodes import follow_nodes, publish_node_settings
 from rucket.model.errors import DataDirectoryError, LogFailedError, OperatingError, StorageFullError
 from rucket.model.records import Content, ObjectMetadata
 from rucket.ports.index import Table
@@ -45,7 +45,7 @@ from rucket.ports.transport import ConnectionLostError
 from rucket.state.commands import CreateBucket, PutObject, WriteCondition
 from rucket.state.outcomes import Committed
 from rucket.state.rows import applied_position, find_object
-from rucket.store.checkpoints.keeping import CheckpointKeeper, LogNeededByCheckpoints
+from rucket.store.checkpoints.keeping import CheckpointKeeper, CheckpointLogRetention
 from rucket.store.store import Store
 from rucket.store.sync_strategy import SyncMode, SyncStrategy
 from rucket.store.wal.wal import Wal
@@ -71,7 +71,7 @@ NODES = ("a", "b", "c", "d", "e")
 COMMANDS = "/data/wal"
 JOURNAL = "/data/consensus"
 CHECKPOINTS = "/data/checkpoints"
-PLACES = SeedPlaces("/data/seed", CHECKPOINTS, COMMANDS)
+PLACES = SnapshotPaths("/data/seed", CHECKPOINTS, COMMANDS)
 MISHAPS_S = 12.0
 RECOVERY_S_MAX = 20.0
 AWAY_S_MAX = 8.0
@@ -290,7 +290,7 @@ class Node:
         try:
             await self._run(process)
             await process.failure
-        except (LogFailedError, BeginsAgainError, StorageFullError):
+        except (LogFailedError, RestartRequiredError, StorageFullError):
             process.kill()
         except Exception as error:  # noqa: BLE001 -- whatever it is, it isn't to be
             if self.may_diverge and isinstance(error, DataDirectoryError):
@@ -315,7 +315,7 @@ class Node:
                 sync=SyncStrategy(mode),
             )
 
-        ports = MemberPorts(
+        ports = ReplicatedLogPorts(
             disk,
             PLACES,
             wal(COMMANDS, SyncMode.NEVER),
@@ -328,7 +328,7 @@ class Node:
         )
         log = ReplicatedLog(self.name, self.peers, ports, cluster.timing)
         index = machine.index_file.open(process)
-        needed = LogNeededByCheckpoints(disk, CHECKPOINTS)
+        needed = CheckpointLogRetention(disk, CHECKPOINTS)
         store = Store(log, index, tasks, machine.clock, [needed])
 
         def recover() -> None:
@@ -374,7 +374,7 @@ class Node:
         surplus: Any = SimpleNamespace(has_nothing_left=True)
         following = follow_nodes(tasks, index, settings, update, lambda: log.members)
         tasks.spawn_essential(following, "follow-nodes")
-        describing = describe_itself(gateway, index, settings, surplus)
+        describing = publish_node_settings(gateway, index, settings, surplus)
         tasks.spawn_essential(describing, "describe-itself")
 
     async def _flush(self, store: Store, tasks: SimulatedTasks) -> None:

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any
 from rucket.cluster.consensus.guard import Guard
 from rucket.cluster.consensus.journal import Anchor, Journal
 from rucket.cluster.consensus.leases import Leases
-from rucket.cluster.consensus.member import Member
+from rucket.cluster.consensus.member import RaftNode
 from rucket.cluster.log import voter_changes, voters
 from rucket.cluster.log.divergence import Divergence
 from rucket.cluster.log.replicated_log import ReplicatedLog
-from rucket.cluster.log.voters import VotersSeen, next_change
+from rucket.cluster.log.voters import VoterView, next_change
 from rucket.daemon.membership import cluster_nodes
 from rucket.state.rules import cluster_rules
 from tests.simulation.consensus.cluster import JOURNAL, Cluster, Sabotage, replaced
@@ -58,7 +58,7 @@ def _forget_votes() -> Iterator[None]:
     """Has a voter that is removed drop its journal at once, and what it has confirmed with it."""
     hear = ReplicatedLog._hear_without_vote
 
-    def forget(self: ReplicatedLog, member: Member, name: str, term: int, leads: Leads) -> None:
+    def forget(self: ReplicatedLog, member: RaftNode, name: str, term: int, leads: Leads) -> None:
         anchor = leads.anchor
         is_removed = self._name not in anchor.members and anchor.index > member.applied
         if is_removed and self._journal.is_founded:
@@ -77,7 +77,7 @@ async def _is_free(*_: Any) -> bool:
     return False
 
 
-def _change_whoever_is_away(seen: VotersSeen) -> tuple[str, str] | None:
+def _change_whoever_is_away(seen: VoterView) -> tuple[str, str] | None:
     return next_change(dataclasses.replace(seen, in_reach=seen.voters))
 
 
@@ -107,5 +107,5 @@ IGNORES_REACH = Sabotage(
 )
 ADDS_FIRST = Sabotage(patch=lambda: replaced(voters, "_lost_voters", lambda *_: []))
 COMPARES_NO_HISTORIES = Sabotage(patch=lambda: replaced(Divergence, "observe", lambda *_: None))
-LEADS_ON = Sabotage(patch=lambda: replaced(Member, "step_down_if_removed", lambda _: None))
+LEADS_ON = Sabotage(patch=lambda: replaced(RaftNode, "step_down_if_removed", lambda _: None))
 """Found by few seeds, and by the scenario that is made for each."""

@@ -10,7 +10,7 @@ from rucket.cluster.consensus.engine import Timing, prepare
 from rucket.cluster.consensus.entries import encode_change
 from rucket.cluster.consensus.journal import Anchor, Journal
 from rucket.cluster.consensus.leases import LEASE_S, PROMISE_S, Leases
-from rucket.cluster.consensus.member import Member
+from rucket.cluster.consensus.member import RaftNode
 from rucket.cluster.consensus.messages import (
     Appended,
     AppendEntries,
@@ -141,7 +141,7 @@ def test_a_voter_that_vouched_for_a_lease_elects_nobody_while_it_lasts() -> None
     assert leases.may_elect
 
 
-class _Voter(Member):
+class _Voter(RaftNode):
     """The voter a, which has just heard of its leader b. It has a clock of its own, and c is the
     third one.
     """

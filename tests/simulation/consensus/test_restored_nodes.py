@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rucket.cluster.log.consensus_state import ClusterMemory
+from rucket.cluster.log.consensus_state import ConsensusState
 from rucket.model.errors import MajorityLostError
 from tests.simulation.consensus.cluster import (
     CHECKPOINTS,
@@ -265,7 +265,7 @@ def test_without_the_numbers_of_journals_a_write_is_lost(scenario: Any) -> None:
     """So the simulation sees what they are for."""
 
     def is_found(seed: int) -> bool:
-        deaf = Sabotage(patch=lambda: replaced(ClusterMemory, "of", lambda *_: ()))
+        deaf = Sabotage(patch=lambda: replaced(ConsensusState, "of", lambda *_: ()))
         try:
             run_scenario(seed, scenario, deaf)
         except (ConsensusFailedError, AssertionError):

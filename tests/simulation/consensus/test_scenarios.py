@@ -303,7 +303,7 @@ def test_who_has_no_room_for_long_doesnt_gather_what_it_is_told() -> None:
         storage.append = append
         await _until(tasks, lambda: _value(full, "x") == "600")
 
-    with replaced(replicated_log, "TOLD_MAX", TOLD):
+    with replaced(replicated_log, "PENDING_EVENTS_MAX", TOLD):
         run_scenario(0, scenario)
 
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.model.records import User
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 _ACCOUNT = "team"
 """A root user of the admin API. It has the same canonical id each time it is created."""
@@ -50,7 +50,7 @@ class Administrator:
         counts: how often each change succeeded.
     """
 
-    def __init__(self, source: random.Random, gateways: Sequence[Gateway]) -> None:
+    def __init__(self, source: random.Random, gateways: Sequence[ServiceContext]) -> None:
         self.counts: Counter[str] = Counter()
         self._random = source
         self._gateways = gateways
@@ -67,7 +67,7 @@ class Administrator:
             except (CommitUnknownError, ConnectionLostError, OperatingError, OverloadedError):
                 self.counts["user change failed"] += 1
 
-    async def _change(self, gateway: Gateway) -> str:
+    async def _change(self, gateway: ServiceContext) -> str:
         owner, name = self._random.choice(_OWNERS), self._random.choice(_NAMES)
         requester = find_requester(gateway, owner)
         if requester is None:
@@ -76,9 +76,9 @@ class Administrator:
             return "account created"
         if owner == _ACCOUNT and self._random.random() < 0.5:
             return await self._change_account(gateway)
-        user = iam.find_below(gateway, requester.account_id, name)
+        user = iam.find_iam_user(gateway, requester.account_id, name)
         if user is None:
-            user = await iam.create_below(gateway, requester, name, "/")
+            user = await iam.create_iam_user(gateway, requester, name, "/")
             await iam.add_access_key(gateway, user)
             return "user created"
         if self._random.random() < 0.05:
@@ -87,7 +87,7 @@ class Administrator:
         change = self._random.choice((self._change_key, self._change_policy))
         return await change(gateway, user)
 
-    async def _change_account(self, gateway: Gateway) -> str:
+    async def _change_account(self, gateway: ServiceContext) -> str:
         chance = self._random.random()
         if chance < 0.2:
             await user_administration.delete_user(gateway, _ACCOUNT)
@@ -106,7 +106,7 @@ class Administrator:
         )
         return "account disabled" if is_disabled else "account enabled"
 
-    async def _change_key(self, gateway: Gateway, user: User) -> str:
+    async def _change_key(self, gateway: ServiceContext, user: User) -> str:
         access_keys, chance = iam.access_keys_of(gateway, user), self._random.random()
         if not access_keys or chance < 0.15:
             await iam.add_access_key(gateway, user)
@@ -119,7 +119,7 @@ class Administrator:
         await iam.switch_access_key(gateway, user, key_id, is_active=is_active)
         return "key activated" if is_active else "key deactivated"
 
-    async def _change_policy(self, gateway: Gateway, user: User) -> str:
+    async def _change_policy(self, gateway: ServiceContext, user: User) -> str:
         assert user.iam is not None
         name, arn = self._random.choice(_POLICY_NAMES), self._random.choice(_ARNS)
         chance = self._random.random()
@@ -135,5 +135,5 @@ class Administrator:
         if chance < 0.9:
             await iam.put_policy(gateway, user, name, policy(f"bucket-{chance}"))
             return "policy written"
-        await iam.move_below(gateway, user, f"/{chance}/")
+        await iam.move_iam_user(gateway, user, f"/{chance}/")
         return "user moved"

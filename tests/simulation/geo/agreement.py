@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from rucket.model.records import Content, ObjectMetadata, VersionName
     from rucket.ports.blobs import Blobs
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from tests.simulation.geo.region_world import RegionWorld
 
 _ROW_COUNT_MAX = 100_000
@@ -38,7 +38,7 @@ class WriteLostError(SimulationError):
     """What somebody has written is gone, and nobody who knew of it removed it."""
 
 
-def shown(gateway: Gateway) -> dict[str, Any]:
+def shown(gateway: ServiceContext) -> dict[str, Any]:
     """What clients see in a region: users, buckets with their settings, and versions with their
     bytes. Blocks.
     """
@@ -92,7 +92,7 @@ def difference(views: Mapping[str, Mapping[str, Any]]) -> str:
     return ""
 
 
-def check_nothing_lost(regions: Sequence[RegionWorld], gateways: Sequence[Gateway]) -> int:
+def check_nothing_lost(regions: Sequence[RegionWorld], gateways: Sequence[ServiceContext]) -> int:
     """Looks for every version that was ever made, where that was; says how many are conflicts.
     Others needn't keep what has lost: who hears of it after what came later never knew it.
 

@@ -20,7 +20,7 @@ from rucket.service.gateway import HostNames
 from rucket.service.geo.coordination import RegionCoordinator
 from rucket.service.geo.global_writes import GlobalWrites
 from rucket.service.geo.outgoing import OutgoingChanges
-from rucket.service.geo.own_region import CommitsOfRegion
+from rucket.service.geo.own_region import RegionCommits
 from rucket.service.geo.peers import Peer
 from rucket.wire.app import make_app
 from rucket.wire.internode.region_server import RegionsApp
@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from rucket.ports.asgi import Application, Receive, Scope, Send
     from rucket.ports.regions import ForwardedRequest
     from rucket.service.encryption.object_encryption import ObjectEncryption
-    from rucket.service.gateway import Gateway, ServiceSettings
+    from rucket.service.gateway import ServiceContext, ServiceSettings
     from rucket.wire.s3.protocol.request_observer import RequestObserver
 
 NAMES = ("ap", "eu", "us")
@@ -53,7 +53,7 @@ _POLLS_MAX = 120
 
 
 class _Forwarded:
-    """A forwarded request and its response: the `ForwardedStream` and `ForwardedAnswer` ports."""
+    """A forwarded request and its response: the `ForwardedStream` and `ForwardedResponse` ports."""
 
     wants_body = True
 
@@ -122,7 +122,7 @@ class _Region(RegionWorld):
         names = HostNames(domains=(f"{self.name}.s3.test",))
         return replace(super()._service_settings(), host_names=names)
 
-    def _make_gateway(self, process: Process, devices: Any = None) -> Gateway:
+    def _make_gateway(self, process: Process, devices: Any = None) -> ServiceContext:
         gateway = super()._make_gateway(process, devices)
         if "gateway" not in process.name:
             return gateway
@@ -136,7 +136,7 @@ class _Region(RegionWorld):
             self.name, index, gateway.blobs, gateway.encryption, settings.sealing_key
         )
         spread = GlobalWrites(gateway.index, outgoing, peers, gateway.tasks, settings)
-        commits = CommitsOfRegion(gateway.commits, self.name, spread)
+        commits = RegionCommits(gateway.commits, self.name, spread)
         gateway = replace(gateway, commits=commits, distant=links)
         return replace(gateway, commits=RegionCoordinator(gateway, outgoing, peers))
 
@@ -174,9 +174,9 @@ class CoordinatedRegions:
         self._gateways = {name: each.gateway_of_clients() for name, each in self.regions.items()}
         self.tasks = SimulatedTasks(Process(scheduler, "test client"))
 
-    def _serve(self, gateway: Gateway, observer: RequestObserver) -> Application:
+    def _serve(self, gateway: ServiceContext, observer: RequestObserver) -> Application:
         s3 = make_app(gateway, observer)
-        hidden = CommitsOfRegion(gateway.commits, gateway.settings.region)  # Hides the coordinator.
+        hidden = RegionCommits(gateway.commits, gateway.settings.region)  # Hides the coordinator.
         current = RegionsApp(gateway, s3)
         previous = RegionsApp(replace(gateway, commits=hidden), s3)
 

@@ -13,7 +13,7 @@ from rucket.model.commit_ids import rank_of
 from rucket.ports.asgi import IS_ONE_TOO_MANY
 from rucket.service.gateway import ConfiguredUser
 from rucket.service.geo.outgoing import OutgoingChanges
-from rucket.service.geo.own_region import CommitsOfRegion
+from rucket.service.geo.own_region import RegionCommits
 from rucket.store.wal.tail import LogTail
 from rucket.wire.app import make_app
 from rucket.wire.internode.region_server import RegionsApp
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from rucket.jobs.runner import Job
     from rucket.ports.asgi import Application, Receive, Scope, Send
-    from rucket.service.gateway import Gateway, ServiceSettings
+    from rucket.service.gateway import ServiceContext, ServiceSettings
     from rucket.wire.s3.protocol.request_observer import RequestObserver
     from tests.simulation.world_settings import WorldSettings
     from tests.simulator.scheduler import Scheduler
@@ -62,7 +62,7 @@ class WanderingClock(SimulatedClock):
         return now_ms
 
 
-def serve_both(gateway: Gateway, observer: RequestObserver) -> Application:
+def serve_both(gateway: ServiceContext, observer: RequestObserver) -> Application:
     """Answers clients and other regions."""
     s3 = make_app(gateway, observer)
     regions = RegionsApp(gateway, s3)
@@ -110,9 +110,9 @@ class RegionWorld(World):
         self._onlooker_count = 0
         ways.regions[name] = self
 
-    def _make_gateway(self, process: Process, devices: Any = None) -> Gateway:
+    def _make_gateway(self, process: Process, devices: Any = None) -> ServiceContext:
         gateway = super()._make_gateway(process, devices)
-        return replace(gateway, commits=CommitsOfRegion(gateway.commits, self.name))
+        return replace(gateway, commits=RegionCommits(gateway.commits, self.name))
 
     def _service_settings(self) -> ServiceSettings:
         settings = super()._service_settings()
@@ -125,21 +125,21 @@ class RegionWorld(World):
             region_rank=rank_of(self.name, self._names),
         )
 
-    def new_onlooker(self) -> Gateway:
+    def new_onlooker(self) -> ServiceContext:
         """A gateway in a new process, which holds no file open that is gone."""
         self._onlooker_count += 1
         return self._make_gateway(
             Process(self.scheduler, f"{self.prefix}onlooker-{self._onlooker_count}")
         )
 
-    def _jobs(self, gateway: Gateway, process: Process) -> list[Job]:
+    def _jobs(self, gateway: ServiceContext, process: Process) -> list[Job]:
         return [
             *super()._jobs(gateway, process),
             history_job(gateway, CONFLICT_MS, _HISTORY_INTERVAL_S),
             *(self._new_stream(gateway, process, other).job() for other in self.others),
         ]
 
-    def _new_stream(self, gateway: Gateway, process: Process, other: str) -> RegionStream:
+    def _new_stream(self, gateway: ServiceContext, process: Process, other: str) -> RegionStream:
         open_index = self.machine.index_file.open
         key = gateway.settings.sealing_key
         outgoing = OutgoingChanges(

@@ -11,7 +11,7 @@ from rucket.jobs.region_replication import RegionStream
 from rucket.model.region_messages import Answer, Result
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.sending import Uploads
-from rucket.service.geo.watermarks import told_from_here
+from rucket.service.geo.watermarks import replicated_from_region
 from rucket.service.identity import user_administration
 from rucket.state.rules import user_commands, version_merging
 from rucket.wire.internode import region_server
@@ -64,7 +64,7 @@ def _nothing(*_: Any) -> None:
 
 def _told_from_here_alone(snapshot: Snapshot, others: Sequence[str]) -> int:
     """Doesn't ask how far others have told what they did."""
-    told = told_from_here(snapshot, others)
+    told = replicated_from_region(snapshot, others)
     return min(told.values()) if len(told) == len(others) else 0
 
 
@@ -95,7 +95,7 @@ PLANTED_BUGS: dict[str, tuple[Sabotage, type[SimulationError]]] = {
         PositionAheadError,
     ),
     "deletions are forgotten once others have heard of them": (
-        Sabotage(partial(replaced, history, "told_by_all", _told_from_here_alone)),
+        Sabotage(partial(replaced, history, "replicated_by_all", _told_from_here_alone)),
         PositionAheadError,
     ),
     "deletions are forgotten": (

@@ -94,7 +94,7 @@ class Ways:
 
 
 class Way:
-    """The `OtherRegion` port, but that its calls are awaited: `TasksWithWays` does so."""
+    """The `PeerRegion` port, but that its calls are awaited: `TasksWithWays` does so."""
 
     def __init__(self, ways: Ways, source: str, target: str) -> None:
         self.name = target
@@ -102,20 +102,20 @@ class Way:
         self._source = source
 
     async def greet(self, own_name: str) -> Greeting:
-        """See `OtherRegion.greet`."""
+        """See `PeerRegion.greet`."""
         return decode_message(await self._ask("GET", "", query=own_name), Greeting)
 
     async def tell(self, batch: Batch) -> Answer:
-        """See `OtherRegion.tell`."""
+        """See `PeerRegion.tell`."""
         return decode_message(await self._ask("POST", "/changes", encode_message(batch)), Answer)
 
     async def open_upload(self, request: UploadRequest) -> UploadState:
-        """See `OtherRegion.open_upload`."""
+        """See `PeerRegion.open_upload`."""
         data = await self._ask("POST", "/uploads", encode_message(request))
         return decode_message(data, UploadState)
 
     async def send_piece(self, name: str, upload_id: bytes, number: int, data: bytes) -> None:
-        """See `OtherRegion.send_piece`."""
+        """See `PeerRegion.send_piece`."""
         await self._ask("PUT", f"/uploads/{name}/{upload_id.hex()}/{number}", encode_piece(data))
 
     async def _ask(self, method: str, path: str, body: bytes = b"", query: str = "") -> bytes:

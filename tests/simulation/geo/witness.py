@@ -17,7 +17,7 @@ from rucket.state.changes import (
     changes_of,
     find_changed_versions,
     find_removal,
-    is_told_here,
+    is_replicated_from_here,
 )
 from rucket.state.commands import (
     CompleteMultipartUpload,
@@ -110,7 +110,9 @@ class RegionWitness(EventWitness):
             self.forgotten_count += len(command.tombstones)
         if isinstance(command, NoteStream):
             self._check_position(command)
-        elif not idle_between(self._rows, place, place) and is_told_here(self._rows, command):
+        elif not idle_between(self._rows, place, place) and is_replicated_from_here(
+            self._rows, command
+        ):
             changes = [(place, entry.hlc, change) for change in changes_of(command, entry.hlc)]
             for name in self.peers:
                 self._untold.setdefault(name, []).extend(changes)

@@ -6,7 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from rucket.cluster.blobs.replica_repair import RepairPorts, ReplicaRepairer
-from rucket.cluster.blobs.surplus_replicas import ExcessCopyPorts, ExcessCopyRemover
+from rucket.cluster.blobs.surplus_replicas import SurplusReplicaPorts, SurplusReplicaRemover
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.compaction import named_blobs
 from rucket.model.errors import LogPositionLostError
@@ -49,8 +49,8 @@ class Keeping:
         self.cursors = LogCursors(OsDisk(), str(root / f"cursors-{number}"))
         self.surplus_count = 0
         self.is_current = True
-        self.excess = ExcessCopyRemover(
-            ExcessCopyPorts(
+        self.excess = SurplusReplicaRemover(
+            SurplusReplicaPorts(
                 self.own,
                 self.members,
                 lambda blob_id: any(True for _ in named_blobs(self.log.index, blob_id)),

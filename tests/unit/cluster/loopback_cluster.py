@@ -16,18 +16,18 @@ from rucket.model.records import ClusterNode, NodeState
 from rucket.net.http.limits import HttpLimits
 from rucket.net.http.server import HttpServer
 from rucket.net.http_client import HttpClient
-from rucket.net.replica_client import ANSWER_S, CopiesClient
+from rucket.net.replica_client import ANSWER_S, ReplicaClient
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.upload_memory import UploadMemory
 from rucket.store.blobs.device_blobs import DeviceBlobs
-from rucket.store.blobs.device_marks import DeviceMarks
+from rucket.store.blobs.device_marks import DeviceFlags
 from rucket.store.blobs.file_blobs import FileBlobs
 from rucket.store.blobs.node_blobs import BlobDevice, NodeBlobs
 from rucket.store.blobs.packed.packed_blobs import PackedBlobs
 from rucket.store.blobs.packed.segment_writer import WriterPorts
-from rucket.wire.internode.replica_server import CopiesApp
+from rucket.wire.internode.replica_server import ReplicaApp
 from rucket.wire.s3.malformed_requests import render_refused_head
 from tests.certificates import write_certificate
 
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from rucket.cluster.placement import Policy
     from rucket.model.names import BlobId
     from rucket.ports.blobs import Blobs
-    from rucket.ports.copies import Member
+    from rucket.ports.copies import BlobPeer
     from rucket.ports.log import LogEntry
 
 T = TypeVar("T")
@@ -115,7 +115,7 @@ class Node:
         )
         device = DeviceBlobs(self.files, packed)
         device.prepare()
-        self.marks = marks = DeviceMarks(OsDisk(), str(self.directory / "marks"))
+        self.marks = marks = DeviceFlags(OsDisk(), str(self.directory / "marks"))
         self.own = NodeBlobs(
             [BlobDevice(0, str(self.directory), device, has_identity=False)],
             OsDisk(),
@@ -137,7 +137,7 @@ class Node:
     async def _start(self) -> None:
         self._tasks = AsyncioTasks(4)
         self._server = HttpServer(
-            CopiesApp(
+            ReplicaApp(
                 self.own,
                 self._tasks,
                 lambda: self.floor_hlc,
@@ -160,7 +160,7 @@ class Node:
             self._tasks.close()
             self._server = None
 
-    def client(self) -> CopiesClient:
+    def client(self) -> ReplicaClient:
         """As another member has it; more patient, as all nodes share one process here."""
         return client_of(self.name, self.port, self.tls[1], timeout_s=PATIENCE_S)
 
@@ -171,11 +171,11 @@ def client_of(
     tls: ssl.SSLContext,
     server_name: str = "",
     timeout_s: float = ANSWER_S,
-) -> CopiesClient:
+) -> ReplicaClient:
     """A node on this machine, as another member has it."""
     clock = SystemClock()
     client = HttpClient(f"https://{HOST}:{port}", timeout_s, tls, server_name, clock)
-    return CopiesClient(name, client, clock)
+    return ReplicaClient(name, client, clock)
 
 
 class Cluster:
@@ -196,7 +196,7 @@ class Cluster:
         ]
 
     @property
-    def clients(self) -> list[list[CopiesClient]]:
+    def clients(self) -> list[list[ReplicaClient]]:
         """For each node, those of the others."""
         return [list(members.others) for members in self.members]
 
@@ -212,7 +212,7 @@ class Cluster:
                 unused.close()
 
 
-def members_of(own: str, clients: Sequence[Member]) -> Members:
+def members_of(own: str, clients: Sequence[BlobPeer]) -> Members:
     """A node, and others that are reached by these."""
     by_name = {client.name: client for client in clients}
     members = Members(own, lambda node: by_name[node.name])

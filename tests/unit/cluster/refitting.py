@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rucket.cluster.fitting import FitOfBlobs
-from rucket.jobs.reencoding import Refitting
+from rucket.jobs.reencoding import ReencodeJob
 from tests.unit.collecting import collect_garbage
 from tests.unit.fakes import Node
 
@@ -62,7 +62,7 @@ def refit(
         commits = _CommitsToLog(log)
         gateway = replace(node.gateway, index=log.index, commits=commits, blobs=made.blobs[number])
         fit = FitOfBlobs(made.nodes[number].own, made.members[number])
-        job = Refitting(gateway, fit, left, bytes_per_s_max=1 << 40, widening=widening)
+        job = ReencodeJob(gateway, fit, left, bytes_per_s_max=1 << 40, widening=widening)
         while await job.step() < 1:
             pass
         await collect_garbage(gateway)

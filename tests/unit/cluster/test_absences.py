@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.cluster.absences import Absences
+from rucket.cluster.absences import DownNodeTracker
 from rucket.cluster.placement import COPY_COUNT
 from rucket.model.records import ClusterNode, NodeState
 
@@ -23,7 +23,7 @@ class Watch:
 
     def __init__(self, nodes: Sequence[ClusterNode] = NODES) -> None:
         self.nodes = list(nodes)
-        self.absences = Absences(OUT_AFTER_S, FILL_MAX)
+        self.absences = DownNodeTracker(OUT_AFTER_S, FILL_MAX)
         self.now_s = 0.0
 
     def decide(self, *away: str, later_s: float = 0.0, fill: float | None = 0.5) -> list[str]:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.cluster.blobs.missing_replicas import RECOUNT_S, AbsentCopies
+from rucket.cluster.blobs.missing_replicas import RECOUNT_S, MissingReplicas
 from rucket.cluster.blobs.repair_backlog import ClusterRepairBacklog
 from rucket.cluster.fitting import FitOfBlobs
 from rucket.cluster.members import Members
@@ -38,7 +38,7 @@ class Cluster:
             fit = FitOfBlobs(None, members)  # type: ignore[arg-type]
             self.counts[name] = (
                 members,
-                AbsentCopies(
+                MissingReplicas(
                     members, self.named, fit.is_too_wide, Observer(self, name), self.clock
                 ),
             )

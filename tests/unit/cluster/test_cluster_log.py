@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.cluster.log.history_reader import ClusterLog, read_for_others
+from rucket.cluster.log.history_reader import ClusterLogReader, read_for_others
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import DeviceUnavailableError, LogPositionLostError
 from rucket.model.records import ClusterNode
@@ -52,9 +52,9 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
         yield cluster
 
 
-def _log_of_newcomer(cluster: Cluster, data_dir: Path) -> ClusterLog:
+def _log_of_newcomer(cluster: Cluster, data_dir: Path) -> ClusterLogReader:
     own = _LogOfNewcomer(LogTail(OsDisk(), str(data_dir / "wal")))
-    return ClusterLog(own, cluster.members[0])
+    return ClusterLogReader(own, cluster.members[0])
 
 
 def _has_all(cluster: Cluster, number: int, data_dir: Path) -> None:

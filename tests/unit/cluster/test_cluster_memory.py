@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.cluster.consensus.messages import Greeting, decode_envelopes, encode_envelope
-from rucket.cluster.log.consensus_state import ClusterMemory
+from rucket.cluster.log.consensus_state import ConsensusState
 from rucket.disk.os_disk import OsDisk
 
 if TYPE_CHECKING:
@@ -24,14 +24,14 @@ class EarlierGreeting(msgspec.Struct, frozen=True, array_like=True, tag=17):
 
 def test_the_highest_number_of_each_voter_outlives_the_process(tmp_path: Path) -> None:
     """Whoever says it, and in whatever order; those who vote no more are forgotten."""
-    memory = ClusterMemory(OsDisk(), str(tmp_path / "consensus"))
+    memory = ConsensusState(OsDisk(), str(tmp_path / "consensus"))
     for name, number in (("a/1", 7), ("b/1", 3), ("a/1", 5), ("c/1", 9)):
         memory.hear(name, number)
     assert memory.of([]) == (("a/1", 7), ("b/1", 3), ("c/1", 9))
     assert memory.of(["a/1", "b/1"]) == (("a/1", 7), ("b/1", 3))
 
     memory.save()
-    later = ClusterMemory(OsDisk(), str(tmp_path / "consensus"))
+    later = ConsensusState(OsDisk(), str(tmp_path / "consensus"))
     later.load()
 
     assert later.of(["a/1", "b/1"]) == (("a/1", 7), ("b/1", 3))
@@ -41,7 +41,7 @@ def test_a_damaged_memory_still_says_that_there_was_data(tmp_path: Path) -> None
     """The numbers are known to others; that this node isn't new isn't."""
     (tmp_path / "consensus.json").write_bytes(b"?")
 
-    memory = ClusterMemory(OsDisk(), str(tmp_path / "consensus"))
+    memory = ConsensusState(OsDisk(), str(tmp_path / "consensus"))
     memory.load()
 
     assert memory.had_data

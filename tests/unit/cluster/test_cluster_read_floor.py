@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.cluster.gc_watermark import floor_of_all, floor_of_member
+from rucket.cluster.gc_watermark import cluster_watermark, node_watermark
 from rucket.runtime.system_threads import SystemThreads
 from tests.unit.cluster.loopback_cluster import running_cluster
 from tests.unit.fakes import FakeClock
@@ -20,7 +20,7 @@ def test_the_lowest_floor_of_all_members_counts(tmp_path: Path) -> None:
     """What one that doesn't answer said last holds for as long as a reader may take."""
     clock = FakeClock()
     with running_cluster(tmp_path) as made:
-        lowest = floor_of_all(lambda: 70, made.members[0], clock, LEASE_S)
+        lowest = cluster_watermark(lambda: 70, made.members[0], clock, LEASE_S)
         made.nodes[1].floor_hlc, made.nodes[2].floor_hlc = 50, 60
         assert lowest() == 50
 
@@ -37,7 +37,7 @@ def test_one_that_never_answered_holds_everything_up_for_a_while(tmp_path: Path)
     clock = FakeClock()
     with running_cluster(tmp_path) as made:
         made.nodes[1].stop()
-        lowest = floor_of_all(lambda: None, made.members[0], clock, LEASE_S)
+        lowest = cluster_watermark(lambda: None, made.members[0], clock, LEASE_S)
         made.nodes[2].floor_hlc = 1 << 50
 
         assert lowest() == 0
@@ -51,6 +51,6 @@ def test_a_member_answers_with_its_index_where_that_is_lower() -> None:
     log.make_bucket()
     stands = log.entries[-1].hlc
     floors: list[int | None] = [None, stands + 1000, stands - 1]
-    floor_hlc = floor_of_member(log.index, lambda: floors.pop(0), SystemThreads())
+    floor_hlc = node_watermark(log.index, lambda: floors.pop(0), SystemThreads())
 
     assert [floor_hlc() for _ in range(3)] == [stands, stands, stands - 1]

@@ -19,7 +19,7 @@ from rucket.cluster.members import Members
 from rucket.cluster.placement import Policy, Rule
 from rucket.model.names import BlobId
 from rucket.model.records import ClusterNode, Content, Extent
-from rucket.ports.copies import Room
+from rucket.ports.copies import DiskUsage
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.state.commands import PutObject
 from rucket.state.rows import find_object_with_content
@@ -112,7 +112,7 @@ def test_blobs_are_widened_when_the_nodes_are_back(tmp_path: Path, narrow_count:
     redundancy = Redundancy(level=Level.DURABLE)
     with running_cluster(tmp_path, 5, redundancy) as made:
         names, members = [node.name for node in made.nodes], made.members[0]
-        log, clock, rooms = AppliedLog(), FakeClock(), [Room(0, 100)]
+        log, clock, rooms = AppliedLog(), FakeClock(), [DiskUsage(0, 100)]
         log.make_bucket()
         made.set_nodes(names[:narrow_count])
         narrow = _put(made, log, data)
@@ -133,9 +133,9 @@ def test_blobs_are_widened_when_the_nodes_are_back(tmp_path: Path, narrow_count:
         assert not is_widened(599)
         members.is_moving = False
         assert not is_widened(1)
-        members.is_moving, rooms[0] = True, Room(90, 100)
+        members.is_moving, rooms[0] = True, DiskUsage(90, 100)
         assert not is_widened(0)
-        rooms[0] = Room(0, 100)
+        rooms[0] = DiskUsage(0, 100)
 
         assert is_widened(0)
         assert coding_of(_blob_of(log)) == (3, 2)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from rucket.cluster.consensus.messages import Greeting
-from rucket.cluster.log.bootstrap import choose_founder
+from rucket.cluster.log.bootstrap import choose_bootstrap_node
 
 EMPTY = Greeting("a/1", (), 0)
 ANOTHER = Greeting("b/1", (), 0)
@@ -41,7 +41,7 @@ def test_who_had_data_of_a_cluster_founds_none(
     greetings: list[Greeting], founder: str, trouble: str
 ) -> None:
     """It may have been the last one that had it, and the others look as if they were new."""
-    chosen, why_not = choose_founder(greetings, 2)
+    chosen, why_not = choose_bootstrap_node(greetings, 2)
 
     assert chosen == founder
     assert trouble in why_not

@@ -8,7 +8,7 @@ import pytest
 
 from rucket.cluster.fullness import is_full_alone
 from rucket.model.errors import DeviceUnavailableError
-from rucket.ports.copies import Room
+from rucket.ports.copies import DiskUsage
 from rucket.ports.devices import DeviceView
 
 GIB = 1 << 30
@@ -19,10 +19,10 @@ DRAINING = DeviceView(1, "/old", "draining", 100 * GIB, 0)
 def member(fill: float | None) -> SimpleNamespace:
     """Another node, so full; None for one that doesn't answer."""
 
-    def room() -> Room:
+    def room() -> DiskUsage:
         if fill is None:
             raise DeviceUnavailableError("it doesn't answer")
-        return Room(int(fill * GIB), GIB)
+        return DiskUsage(int(fill * GIB), GIB)
 
     return SimpleNamespace(room=room)
 

@@ -7,7 +7,7 @@ import time
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from rucket.cluster.gc_watermark import floor_of_all
+from rucket.cluster.gc_watermark import cluster_watermark
 from rucket.jobs.garbage import GarbageCollector
 from rucket.model.records import Content, Extent
 from rucket.runtime.system import SystemClock
@@ -35,7 +35,7 @@ def test_garbage_waits_for_a_reader_elsewhere(tmp_path: Path) -> None:
                 DeleteObject(an_id(3), 1, "key"),
             ):
                 await node.commits.commit(command)
-            lowest = floor_of_all(lambda: None, made.members[0], SystemClock(), 60.0)
+            lowest = cluster_watermark(lambda: None, made.members[0], SystemClock(), 60.0)
             collector = GarbageCollector(gateway, lowest)
 
             made.nodes[2].floor_hlc = 1  # somebody reads there from before

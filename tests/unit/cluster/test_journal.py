@@ -8,7 +8,7 @@ from rucket.cluster.consensus import journal as journals
 from rucket.cluster.consensus.engine import Timing, prepare
 from rucket.cluster.consensus.entries import encode_batch
 from rucket.cluster.consensus.journal import Anchor, Journal
-from rucket.cluster.consensus.member import Member
+from rucket.cluster.consensus.member import RaftNode
 from rucket.ports.log import LogEntry
 
 if TYPE_CHECKING:
@@ -83,7 +83,7 @@ def test_a_voter_stores_the_term_of_a_snapshot_that_it_installs() -> None:
     journal.restart_behind(Anchor(1, 1, 0, voters))
     journal.vote(1, "b/1")
     prepare(lambda: 0.0, lambda: 0.5)
-    member = Member("a/1", journal, 1, lambda: 0.0, lambda: 0.5, Timing())
+    member = RaftNode("a/1", journal, 1, lambda: 0.0, lambda: 0.5, Timing())
 
     member.install(Anchor(99, 2, 102, voters))
     disk.write(journal)

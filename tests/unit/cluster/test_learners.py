@@ -9,9 +9,9 @@ from rucket.cluster.consensus.journal import Anchor
 from rucket.cluster.log.learners import (
     KEPT_COUNT_MAX,
     KEPT_SIZE_BYTES_MAX,
-    TOLD_AGAIN_S,
+    LEARNER_HEARTBEAT_S,
     Learners,
-    commands_behind,
+    missing_commands,
 )
 from rucket.ports.log import LogEntry
 
@@ -35,14 +35,14 @@ class _Region:
 
     def tell(self, *, arrives: bool = True) -> bool:
         """Whether the node has had to fetch."""
-        self.now_s += 2 * TOLD_AGAIN_S
+        self.now_s += 2 * LEARNER_HEARTBEAT_S
         anchor = Anchor(len(self.log), 1, len(self.log), ("other/1",))
         hlc = self.log[-1].hlc if self.log else 0
         leads = self.leader.news([NAME], anchor, hlc, self.now_s)[NAME]
         if not arrives:
             return False
         last_hlc = self.has[-1].hlc if self.has else 0
-        new = commands_behind(leads, len(self.has), last_hlc)
+        new = missing_commands(leads, len(self.has), last_hlc)
         if new is None:
             self.leader.fetches(NAME)
             self.has = list(self.log)
@@ -111,5 +111,5 @@ def test_nothing_new_is_said_now_and_then() -> None:
     """So that a node knows that there still is a leader."""
     learners, anchor = Learners(), Anchor(3, 1, 0, ())
     assert learners.news([NAME], anchor, 21, 1.0)
-    assert not learners.news([NAME], anchor, 21, 1.0 + TOLD_AGAIN_S / 2)
-    assert learners.news([NAME], anchor, 21, 1.0 + 2 * TOLD_AGAIN_S)
+    assert not learners.news([NAME], anchor, 21, 1.0 + LEARNER_HEARTBEAT_S / 2)
+    assert learners.news([NAME], anchor, 21, 1.0 + 2 * LEARNER_HEARTBEAT_S)

@@ -9,7 +9,7 @@ from rucket.cluster.blobs.replicated_blobs import Level, Redundancy
 from rucket.cluster.members import LEAVING_GRACE_S, Members
 from rucket.model.errors import WriteQuorumError
 from rucket.model.records import ClusterNode, NodeState
-from rucket.store.blobs.device_marks import Mark
+from rucket.store.blobs.device_marks import DeviceFlag
 from tests.unit.cluster.loopback_cluster import running_cluster, write
 
 MIB = 1024 * 1024
@@ -61,7 +61,7 @@ def test_a_cached_segment_of_a_lost_device_provides_no_redundancy(tmp_path):
         node = cluster.nodes[0]
         (blob_id,) = node.own.store_all("STANDARD", [b"packed"])
         node.own.open(blob_id).close()
-        node.marks.put_up(0, Mark.LOST, str(node.directory), "unmounted")
+        node.marks.put_up(0, DeviceFlag.LOST, str(node.directory), "unmounted")
 
         for asking, members in zip(cluster.nodes, cluster.members, strict=True):
             assert take_census(asking.own, members, [blob_id])[0].numbers == {}

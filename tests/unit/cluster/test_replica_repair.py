@@ -9,7 +9,7 @@ import pytest
 from rucket.cluster.blobs import replica_repair
 from rucket.cluster.blobs.replica_repair import COMPARISON_INTERVAL_S, CURSOR_NAME, LOST_AFTER_S
 from rucket.model.records import ClusterNode
-from rucket.net.replica_client import CopiesClient
+from rucket.net.replica_client import ReplicaClient
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_ids import new_file_blob_id
 from rucket.store.blobs.node_blobs import NodeBlobs
@@ -133,9 +133,9 @@ def test_small_blobs_are_fetched_several_at_once(
     for blob_id in blob_ids:
         keeping.put(blob_id.hex(), blob_id, 1)
     steps: list[str] = []
-    ask, take = CopiesClient.read_soon, NodeBlobs.take_copies
+    ask, take = ReplicaClient.read_soon, NodeBlobs.take_copies
 
-    def noted_ask(self: CopiesClient, *wanted: Any) -> Any:
+    def noted_ask(self: ReplicaClient, *wanted: Any) -> Any:
         steps.append("asked")
         return ask(self, *wanted)
 
@@ -143,7 +143,7 @@ def test_small_blobs_are_fetched_several_at_once(
         steps.append(f"took {len(copies)}")
         take(self, copies)
 
-    monkeypatch.setattr(CopiesClient, "read_soon", noted_ask)
+    monkeypatch.setattr(ReplicaClient, "read_soon", noted_ask)
     monkeypatch.setattr(NodeBlobs, "take_copies", noted_take)
     keeping.run()
 

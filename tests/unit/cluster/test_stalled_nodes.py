@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from rucket.cluster.gc_watermark import NO_READERS, floor_of_all, floor_of_member
+from rucket.cluster.gc_watermark import NO_READERS, cluster_watermark, node_watermark
 from rucket.cluster.members import Members
 from rucket.jobs.missed_deletions import MissedDeletions
 from rucket.model.errors import DeviceUnavailableError, LogPositionLostError
@@ -15,7 +15,7 @@ from rucket.model.names import BlobId
 from rucket.model.records import ClusterNode
 from rucket.ports.log import LogEntry
 from rucket.runtime.system_threads import SystemThreads
-from rucket.service.gc_watermark import publish_floor_often
+from rucket.service.gc_watermark import publish_watermark_periodically
 from rucket.service.open_readers import OpenReaders
 from rucket.service.s3.ingest import applied_hlc
 from rucket.state.commands import DeleteObject, ForgetGarbage, encode_command
@@ -35,8 +35,8 @@ class _Node:
         self.world = World()
         self.gateway = replace(self.world.gateway, cluster=self, readers=OpenReaders(LEASE_S))
         self._published: int | None = None
-        self.floor_hlc = floor_of_member(self.world.index, lambda: self._published, SystemThreads())
-        self.world.tasks.spawn(publish_floor_often(self.gateway, self), "floor")
+        self.floor_hlc = node_watermark(self.world.index, lambda: self._published, SystemThreads())
+        self.world.tasks.spawn(publish_watermark_periodically(self.gateway, self), "floor")
 
     def publish(self, floor_hlc: int) -> None:
         self._published = floor_hlc
@@ -114,7 +114,7 @@ def _members(peer: _Peer, *, is_out: bool) -> Members:
 def test_a_node_that_is_out_counts_only_while_it_responds() -> None:
     """A new leader does not wait for it either."""
     peer = _Peer(None)
-    lowest = floor_of_all(lambda: 70, _members(peer, is_out=True), FakeClock(), LEASE_S)
+    lowest = cluster_watermark(lambda: 70, _members(peer, is_out=True), FakeClock(), LEASE_S)
     assert lowest() == 70
 
     peer.floor = 50
@@ -125,7 +125,7 @@ def test_a_node_that_is_out_counts_only_while_it_responds() -> None:
 def test_a_node_that_becomes_unreachable_after_a_stall_is_waited_for() -> None:
     """It may have recovered and begun reads in between."""
     peer = _Peer(50)
-    lowest = floor_of_all(lambda: 70, _members(peer, is_out=False), FakeClock(), LEASE_S)
+    lowest = cluster_watermark(lambda: 70, _members(peer, is_out=False), FakeClock(), LEASE_S)
     floors = []
     for peer.floor in (50, NO_READERS, None):
         floors.append(lowest())

@@ -8,11 +8,11 @@ from collections import Counter
 import pytest
 
 from rucket.cluster.log.links import node_of
-from rucket.cluster.log.voters import VotersSeen, majority_lost, next_change
+from rucket.cluster.log.voters import VoterView, majority_lost, next_change
 from rucket.model.records import ClusterNode, NodeState
 
 
-def _settle(seen: VotersSeen) -> list[str]:
+def _settle(seen: VoterView) -> list[str]:
     """The nodes that vote when nothing is left to do."""
     voters = set(seen.voters)
     for _ in range(20):
@@ -36,7 +36,7 @@ def _seen(
     away: str = "",
     gone: str = "",
     leaving: str = "",
-) -> VotersSeen:
+) -> VoterView:
     names = {node_of(name): name for name in (*voters.split(), *ready.split())}
     states = dict.fromkeys(gone.split(), NodeState.GONE) | dict.fromkeys(
         leaving.split(), NodeState.LEAVING
@@ -45,7 +45,7 @@ def _seen(
         name: ClusterNode(name, "", state=states.get(name, NodeState.MEMBER)) for name in names
     }
     in_reach = set(voters.split()) - {*silent.split(), *away.split()}
-    return VotersSeen("a/1", voters.split(), ready.split(), in_reach, silent.split(), names, nodes)
+    return VoterView("a/1", voters.split(), ready.split(), in_reach, silent.split(), names, nodes)
 
 
 @pytest.mark.parametrize(
@@ -81,7 +81,7 @@ def _seen(
         "one of five lost its disk",
     ],
 )
-def test_those_vote_that_should(seen: VotersSeen, voters: str) -> None:
+def test_those_vote_that_should(seen: VoterView, voters: str) -> None:
     """One change after the other, and then none."""
     assert _settle(seen) == voters.split()
 
@@ -101,7 +101,7 @@ def test_a_new_voter_is_added_before_the_one_that_it_replaces_is_removed() -> No
     ],
     ids=["lost its disk", "unresponsive for long", "removed by force"],
 )
-def test_a_lost_voter_is_removed_before_its_replacement_is_added(seen: VotersSeen) -> None:
+def test_a_lost_voter_is_removed_before_its_replacement_is_added(seen: VoterView) -> None:
     """Otherwise the quorum would be three, with three voters alive."""
     assert next_change(seen) == ("rem", "c/1")
 

@@ -15,7 +15,7 @@ from rucket.daemon.child import NotifyReady, StopSignal
 from rucket.model.errors import ConfigurationError, CorruptionError, StorageFullError
 from rucket.observe.log import process_name
 from rucket.runtime.asyncio_tasks import AsyncioTasks
-from rucket.store.index.row_stamps import RowStamps
+from rucket.store.index.row_stamps import RowVersions
 
 _LONG_S = 3600.0
 
@@ -49,7 +49,7 @@ def note(directory: Path, what: str) -> None:
 
 
 async def main(
-    settings: Settings, _: RowStamps, stop: StopSignal, notify_ready: NotifyReady
+    settings: Settings, _: RowVersions, stop: StopSignal, notify_ready: NotifyReady
 ) -> None:
     """The main of every role."""
     directory = settings.storage.data_dir.parent

@@ -14,7 +14,7 @@ from rucket.backup.node_files import write_small_files
 from rucket.backup.restore import is_backup, restore, verify_backup
 from rucket.config.storage import DeviceSettings, StorageSettings
 from rucket.datadir.data_directory import DataDirectory
-from rucket.datadir.gc_lock import GarbageGate
+from rucket.datadir.gc_lock import GcLock
 from rucket.devices.node_devices import prepare_node_devices
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.event_delivery import STREAM
@@ -317,7 +317,7 @@ def test_wrong_directories_are_refused(data_dir: Path, target: Path, tmp_path: P
 
 def test_garbage_waits_for_backups(tmp_path: Path) -> None:
     """For all of them; and only for those that live."""
-    gate = GarbageGate(str(tmp_path / "state/garbage.lock"))
+    gate = GcLock(str(tmp_path / "state/garbage.lock"))
     seen = []
     with gate.passed() as is_open:
         seen.append(is_open)

@@ -12,7 +12,11 @@ import msgspec
 from rucket.cluster.placement import Rule
 from rucket.config.cluster import ClusterSettings
 from rucket.daemon.membership import cluster_nodes as region_nodes_module
-from rucket.daemon.membership.cluster_nodes import describe_itself, present_nodes, read_cluster
+from rucket.daemon.membership.cluster_nodes import (
+    present_nodes,
+    publish_node_settings,
+    read_cluster,
+)
 from rucket.model.records import NodeState, PlacementChoice
 from rucket.ports.cluster import ClusterView, MemberView
 from rucket.ports.index import Table
@@ -54,7 +58,7 @@ def test_a_slip_in_the_name_of_a_peer_is_found(
             command = ChangeClusterNode((name * 16).encode()[:16], name, address, "", 1.0)
             await node.commits.commit(command)
         surplus = SimpleNamespace(has_nothing_left=False)
-        described = describe_itself(node.gateway, node.index, cluster, surplus)
+        described = publish_node_settings(node.gateway, node.index, cluster, surplus)
         describing = asyncio.ensure_future(described)
         for _ in range(3):
             await asyncio.sleep(0.05)
@@ -86,7 +90,7 @@ def test_a_node_tells_what_only_newer_ones_read_once_all_do(
 
         async def describe(cluster: ClusterSettings) -> tuple[str, PlacementChoice | None]:
             surplus = SimpleNamespace(has_nothing_left=False)
-            described = describe_itself(node.gateway, node.index, cluster, surplus)
+            described = publish_node_settings(node.gateway, node.index, cluster, surplus)
             describing = asyncio.ensure_future(described)
             await asyncio.sleep(0.2)
             describing.cancel()
@@ -126,7 +130,7 @@ def test_a_node_that_leaves_is_gone_once_nobody_needs_its_blobs_or_its_vote(
             region.is_voter = is_voter
             surplus = SimpleNamespace(has_nothing_left=has_nothing_left)
             describing = asyncio.ensure_future(
-                describe_itself(gateway, node.index, cluster, surplus)
+                publish_node_settings(gateway, node.index, cluster, surplus)
             )
             await asyncio.sleep(0.05)
             describing.cancel()

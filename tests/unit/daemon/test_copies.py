@@ -19,7 +19,7 @@ from rucket.jobs.throttle import Throttle
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
-from rucket.store.index.row_stamps import SIZE_BYTES, RowStamps
+from rucket.store.index.row_stamps import SIZE_BYTES, RowVersions
 from rucket.store.index.sqlite_index import SqliteIndexReader
 from tests.unit.cluster.loopback_cluster import HOST, read, write
 from tests.unit.cluster_fakes import FakeCluster, gateway_of
@@ -49,7 +49,7 @@ def _prepared(root: Path, name: str, peers: tuple[str, ...]) -> Settings:
         cluster={"node_id": name, "peers": peers, "secret": "0123456789abcdef" * 2},
     )
     prepare_node_devices(settings.storage)
-    node = build_node(settings, RowStamps(bytearray(SIZE_BYTES)))
+    node = build_node(settings, RowVersions(bytearray(SIZE_BYTES)))
     node.index.close()
     node.tasks.close()
     return settings

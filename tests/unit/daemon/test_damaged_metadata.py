@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from rucket.cluster.consensus.messages import Greeting
-from rucket.cluster.log.consensus_state import ClusterMemory
+from rucket.cluster.log.consensus_state import ConsensusState
 from rucket.daemon.metadata_recovery import whole_voters
 from rucket.datadir.damaged_metadata import (
     DamagedMetadataError,
@@ -71,7 +71,7 @@ def test_a_start_that_is_killed_loses_nothing(
     assert extent is not None
     assert extent.last_sequence_number == 0
     assert (tmp_path / "blobs" / "kept").exists()
-    memory = ClusterMemory(disk, directory.journal)
+    memory = ConsensusState(disk, directory.journal)
     memory.load()
     assert memory.had_data
 
@@ -87,7 +87,7 @@ def test_a_damaged_index_takes_nothing_else_with_it(
 
     assert list(set_aside_before(directory, disk).values()) == [["index"]]
     assert (tmp_path / "wal" / "0000000001.wal").read_bytes() == b"?"
-    memory = ClusterMemory(disk, directory.journal)
+    memory = ConsensusState(disk, directory.journal)
     memory.load()
     assert not memory.had_data
 

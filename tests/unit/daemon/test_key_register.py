@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.datadir.key_registry import KeyRegister, RegisteredKey
+from rucket.datadir.key_registry import KeyRegistry, RegisteredKey
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError, CorruptionError, UnknownFormatError
 from tests.unit.service.encryption.keys import ring
@@ -16,15 +16,15 @@ if TYPE_CHECKING:
 
 
 @pytest.fixture
-def register(tmp_path: Path) -> KeyRegister:
-    return KeyRegister(OsDisk(), str(tmp_path / "keys" / "encryption.json"))
+def register(tmp_path: Path) -> KeyRegistry:
+    return KeyRegistry(OsDisk(), str(tmp_path / "keys" / "encryption.json"))
 
 
 def _id(fill: int) -> bytes:
     return ring(fill).active.key_id
 
 
-def test_a_directory_without_a_list_needs_no_key(register: KeyRegister) -> None:
+def test_a_directory_without_a_list_needs_no_key(register: KeyRegistry) -> None:
     """Nothing is encrypted there."""
     register.check(None)
     register.check(ring(1))
@@ -32,7 +32,7 @@ def test_a_directory_without_a_list_needs_no_key(register: KeyRegister) -> None:
     assert register.read() == ()
 
 
-def test_a_key_that_is_listed_is_needed(register: KeyRegister) -> None:
+def test_a_key_that_is_listed_is_needed(register: KeyRegistry) -> None:
     """As the active key or as a previous one; the message names it and the setting."""
     register.add(_id(1), 5)
     register.add(_id(1), 6)
@@ -48,7 +48,7 @@ def test_a_key_that_is_listed_is_needed(register: KeyRegister) -> None:
     assert register.read() == (RegisteredKey(_id(1).hex(), 5),)
 
 
-def test_a_key_that_is_taken_off_is_needed_no_more(register: KeyRegister) -> None:
+def test_a_key_that_is_taken_off_is_needed_no_more(register: KeyRegistry) -> None:
     """The others are."""
     register.add(_id(1), 5)
     register.add(_id(2), 6)
@@ -69,7 +69,7 @@ def test_a_key_that_is_taken_off_is_needed_no_more(register: KeyRegister) -> Non
     ],
 )
 def test_what_is_no_list_is_refused(
-    tmp_path: Path, register: KeyRegister, text: str, error: type[Exception]
+    tmp_path: Path, register: KeyRegistry, text: str, error: type[Exception]
 ) -> None:
     """Never taken for an empty one."""
     (tmp_path / "keys").mkdir()
@@ -80,7 +80,7 @@ def test_what_is_no_list_is_refused(
 
 
 def test_an_interrupted_change_leaves_the_list_as_it_was(
-    tmp_path: Path, register: KeyRegister
+    tmp_path: Path, register: KeyRegistry
 ) -> None:
     """And is no obstacle to the next."""
     register.add(_id(1), 5)

@@ -10,7 +10,7 @@ from rucket.config.cluster import ClusterSettings
 from rucket.config.settings import Settings
 from rucket.daemon.membership import discovery
 from rucket.daemon.membership.discovery import (
-    FoundCluster,
+    DiscoveredCluster,
     await_members,
     build_finder,
     with_members,
@@ -107,14 +107,14 @@ def finder(monkeypatch):
     return announced
 
 
-def _start(directory: Path, **cluster) -> FoundCluster:
+def _start(directory: Path, **cluster) -> DiscoveredCluster:
     said = {"discover": "dns:_x._tcp.store.test", "secret": SECRET, "node_id": "node-1", **cluster}
     settings = Settings(cluster=said, storage={"data_dir": directory})
     time = Time()
     settings = with_members(settings, time, time.sleep)
     write_members(settings)
     found = settings.cluster
-    assert isinstance(found, FoundCluster)
+    assert isinstance(found, DiscoveredCluster)
     return found
 
 

@@ -15,8 +15,8 @@ from rucket.ports.index import Table
 from rucket.state.rows import applied_position
 from rucket.store.checkpoints.files import write_dump
 from rucket.store.checkpoints.keeping import CheckpointKeeper
-from rucket.store.index.caching_reader import RememberingReader
-from rucket.store.index.row_stamps import SIZE_BYTES, RowStamps
+from rucket.store.index.caching_reader import CachingIndexReader
+from rucket.store.index.row_stamps import SIZE_BYTES, RowVersions
 from rucket.store.index.sqlite_index import SqliteIndexReader
 from tests.unit.state.applied_log import AppliedLog
 
@@ -28,7 +28,7 @@ PEERS = ("a=127.0.0.1:9002", "b=127.0.0.1:9012", "c=127.0.0.1:9022")
 
 
 @contextmanager
-def _built(root: Path, stamps: RowStamps) -> Iterator[NodeParts]:
+def _built(root: Path, stamps: RowVersions) -> Iterator[NodeParts]:
     settings = Settings(
         storage={"data_dir": str(root)},
         cluster={"node_id": "a", "peers": PEERS, "secret": "0123456789abcdef" * 2},
@@ -69,12 +69,12 @@ def test_other_processes_dont_go_on_with_rows_that_a_seed_has_replaced(tmp_path:
     """Gateways run on while the node restarts, and remember what they read meanwhile."""
 
     def scenario() -> None:
-        stamps = RowStamps(bytearray(SIZE_BYTES))
+        stamps = RowVersions(bytearray(SIZE_BYTES))
         with _built(tmp_path, stamps) as node:
             with node.index.transaction() as transaction:
                 transaction.put(Table.USERS, b"gone", b"row")
             index = SqliteIndexReader(node.directory.index)
-            reader = RememberingReader(index, stamps)
+            reader = CachingIndexReader(index, stamps)
             assert reader.read(lambda rows: rows.get(Table.USERS, b"gone")) == b"row"
             _put_seed(node)
 
@@ -90,13 +90,13 @@ def test_a_node_that_died_while_it_began_with_a_seed_does_it_again(tmp_path: Pat
     """Its index shows what the seed does then, and there is no log."""
 
     def scenario() -> None:
-        with _built(tmp_path, RowStamps(bytearray(SIZE_BYTES))) as node:
+        with _built(tmp_path, RowVersions(bytearray(SIZE_BYTES))) as node:
             _put_seed(node)
             _open(node)
             position = _put_seed(node)
         for segment in (tmp_path / "wal").iterdir():
             segment.unlink()
-        with _built(tmp_path, RowStamps(bytearray(SIZE_BYTES))) as node:
+        with _built(tmp_path, RowVersions(bytearray(SIZE_BYTES))) as node:
             _open(node)
 
             assert node.store.applied_sequence_number == position
@@ -108,7 +108,7 @@ def test_a_member_whose_index_was_set_aside_builds_it_from_a_checkpoint(tmp_path
     """Its log doesn't go back to the first command."""
 
     def scenario() -> None:
-        with _built(tmp_path, RowStamps(bytearray(SIZE_BYTES))) as node:
+        with _built(tmp_path, RowVersions(bytearray(SIZE_BYTES))) as node:
             position = _put_seed(node)
             _open(node)
             index = SqliteIndexReader(node.directory.index)
@@ -117,7 +117,7 @@ def test_a_member_whose_index_was_set_aside_builds_it_from_a_checkpoint(tmp_path
             rows = _rows(node)
         shutil.rmtree(tmp_path / "index")
         assert can_build_index(node.directory, node.disk)
-        with _built(tmp_path, RowStamps(bytearray(SIZE_BYTES))) as node:
+        with _built(tmp_path, RowVersions(bytearray(SIZE_BYTES))) as node:
             _open(node)
 
             assert node.store.applied_sequence_number == position

@@ -9,15 +9,15 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rucket.cluster.absences import Absences
+from rucket.cluster.absences import DownNodeTracker
 from rucket.cluster.members import Members
 from rucket.daemon.membership import failure_detection
-from rucket.daemon.membership.failure_detection import OwnState, decide_who_is_out
+from rucket.daemon.membership.failure_detection import OwnState, mark_nodes_out
 from rucket.model.errors import DeviceUnavailableError, InvalidRequest
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.observe.repair_metrics import RepairMetrics
 from rucket.ports.cluster import ClusterView, MemberView, NodeReport
-from rucket.ports.copies import Room
+from rucket.ports.copies import DiskUsage
 from rucket.ports.index import Table
 from rucket.service.admin.cluster_administration import announce_maintenance
 from rucket.state.cluster_version import CLUSTER_VERSION
@@ -26,7 +26,7 @@ from rucket.state.rows import cluster_nodes
 from tests.unit.cluster_fakes import FakeCluster, gateway_of
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 NAMES = ("one", "two", "three", "four")
 
@@ -54,13 +54,16 @@ def _way(reports: dict[str, NodeReport | None], node: Any) -> Any:
         return reports[node.name]
 
     return SimpleNamespace(
-        name=node.name, is_away=node.name not in reports, room=lambda: Room(1, 2), report=report
+        name=node.name,
+        is_away=node.name not in reports,
+        room=lambda: DiskUsage(1, 2),
+        report=report,
     )
 
 
 async def _out(
     region: _Region, *, version: int = 3, reports: dict[str, NodeReport | None] = _AGREEING
-) -> tuple[Gateway, list[str]]:
+) -> tuple[ServiceContext, list[str]]:
     """Which nodes are out after a while."""
     gateway = gateway_of(region)
     index: Any = gateway.index
@@ -72,9 +75,9 @@ async def _out(
         nodes = cluster_nodes(snapshot)
     members = Members("one", partial(_way, reports))
     members.update(nodes)
-    own = OwnState(lambda: Room(1, 2), lambda: True, RepairMetrics())
+    own = OwnState(lambda: DiskUsage(1, 2), lambda: True, RepairMetrics())
     deciding = asyncio.ensure_future(
-        decide_who_is_out(gateway, index, members, Absences(60.0, 0.85), own)
+        mark_nodes_out(gateway, index, members, DownNodeTracker(60.0, 0.85), own)
     )
     for _ in range(3):
         await _await_rounds(region)

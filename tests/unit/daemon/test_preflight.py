@@ -14,7 +14,7 @@ from rucket.config.settings import Settings
 from rucket.daemon.preflight import check_addresses, check_member_addresses, check_tls
 from rucket.datadir.access import check_ownership, prepare_data_directory
 from rucket.model.errors import ConfigurationError, DataDirectoryError, OperatingError
-from rucket.net.certificate_dates import why_refused
+from rucket.net.certificate_dates import validity_problem
 from rucket.runtime.system import SystemClock
 from tests.certificates import write_certificate
 from tests.server_process import free_port_pair
@@ -200,6 +200,6 @@ def test_a_certificate_that_clients_refuse_is_told_of(tmp_path: Path) -> None:
     write_certificate(tmp_path, "127.0.0.1")
     now_ms, week_ms = SystemClock().wall_ms(), 7 * 24 * 60 * 60 * 1000
 
-    assert why_refused(tmp_path / "cert.pem", now_ms) == ""
-    assert "it expired on 20" in why_refused(tmp_path / "cert.pem", now_ms + week_ms)
-    assert "is not valid before 20" in why_refused(tmp_path / "cert.pem", now_ms - week_ms)
+    assert validity_problem(tmp_path / "cert.pem", now_ms) == ""
+    assert "it expired on 20" in validity_problem(tmp_path / "cert.pem", now_ms + week_ms)
+    assert "is not valid before 20" in validity_problem(tmp_path / "cert.pem", now_ms - week_ms)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.daemon.telemetry.bucket_logs import BucketLogs
+from rucket.daemon.telemetry.bucket_logs import BucketAccessLogs
 from rucket.daemon.telemetry.request_recorder import RequestRecorder
 from rucket.disk.os_disk import OsDisk
 from rucket.runtime.system import SystemClock, SystemRandom
@@ -47,7 +47,7 @@ def test_every_request_is_counted_and_logged(
     limits = SpoolLimits(age_s=1, file_size_bytes=1, size_bytes=1)
     clock = SystemClock()
     writer = AccessLogWriter(OsDisk(), str(tmp_path), clock, SystemRandom(), limits)
-    logs = BucketLogs(asyncio.run(make_log()), writer)
+    logs = BucketAccessLogs(asyncio.run(make_log()), writer)
     recorder = RequestRecorder(clock, log_requests=True, pretty=False, bucket_logs=logs)
     for _ in range(count):
         recorder.finished(_REPORT)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.config.tracing import TracingSettings
-from rucket.daemon.telemetry.span_export import SpanDelivery
+from rucket.daemon.telemetry.span_export import SpanExporter
 from rucket.net import trace_collector
 from rucket.net.trace_collector import CollectorTarget
 from rucket.observe.metrics import TraceMetrics
@@ -33,7 +33,7 @@ class _Sender:
         )
         metrics = TraceMetrics()
         self.registry = register(metrics)
-        self.delivery = SpanDelivery(self.queue, trace_collector.TraceCollector(target), metrics)
+        self.delivery = SpanExporter(self.queue, trace_collector.TraceCollector(target), metrics)
 
     def add(self, count: int) -> None:
         tracer = Tracer(SystemClock(), SystemRandom(), self.queue, 1.0)

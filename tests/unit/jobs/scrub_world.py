@@ -21,7 +21,7 @@ BYTES_PER_S_MAX = 1 << 20
 
 
 class Cursors:
-    """A `CursorKeeper` in memory."""
+    """A `CursorStore` in memory."""
 
     def __init__(self) -> None:
         self.saved: list[ScrubCursor] = []

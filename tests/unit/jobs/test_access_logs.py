@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from rucket.jobs.access_logs import LogDelivery
+from rucket.jobs.access_logs import AccessLogDelivery
 from rucket.model.errors import StorageFullError
 from rucket.wire.s3.protocol.request_observer import DeletedKey
 from rucket.wire.s3.server_access_log import ServerAccessLog
@@ -206,7 +206,7 @@ def test_an_object_has_the_requests_of_one_day_where_names_say_so(source: str, c
         lines = ServerAccessLog(gateway).lines([day_before, report, report])
         spool = Spool(b"".join(lines) + b"\0\0\0\0\n" + lines[0][:50])
 
-        await LogDelivery(gateway, spool, counts).step()
+        await AccessLogDelivery(gateway, spool, counts).step()
 
         keys = await delivered_keys(setting)
         assert len({key.rpartition("/")[0] for key in keys}) == len(keys) == count
@@ -231,12 +231,12 @@ def test_what_may_not_be_delivered_is_dropped_and_what_cannot_waits() -> None:
         node, counts = setting.node, Counts()
         (line,) = ServerAccessLog(node.gateway).lines(setting.records.reports[-1:])
         spool = Spool(line * 100, line)
-        full = LogDelivery(replace(node.gateway, blobs=FullBlobs()), spool, counts)
+        full = AccessLogDelivery(replace(node.gateway, blobs=FullBlobs()), spool, counts)
         with pytest.raises(StorageFullError):
             await full.step()
         assert (counts.delivered_count, len(spool.files), counts.age_s) == (0, 2, 60)
 
-        delivery = LogDelivery(node.gateway, spool, counts)
+        delivery = AccessLogDelivery(node.gateway, spool, counts)
         await delivery.step()
         assert (counts.delivered_count, counts.refused_count, counts.age_s) == (101, 0, 0)
 
@@ -265,7 +265,7 @@ def test_a_file_that_is_tried_again_hides_no_lines_of_an_older_one() -> None:
         node, counts = setting.node, Counts()
         (line,) = ServerAccessLog(node.gateway).lines(setting.records.reports[-1:])
         spool = FullSpool(line)
-        delivery = LogDelivery(node.gateway, spool, counts)
+        delivery = AccessLogDelivery(node.gateway, spool, counts)
         with pytest.raises(StorageFullError):
             await delivery.step()
         assert counts.delivered_count == 1

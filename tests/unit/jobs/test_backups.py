@@ -48,7 +48,7 @@ def test_a_backup_is_made_when_the_newest_is_old_or_an_operator_wants_one() -> N
         assert await schedule.step() == LOOK_S
         clock.now_ms += 3_600_001
         assert await schedule.step() == 0.0
-        schedule.hurry()
+        schedule.run_now()
         assert await schedule.step() == 0.0
         assert await schedule.step() == LOOK_S
 
@@ -63,7 +63,7 @@ def test_a_backup_that_an_operator_wants_is_made_once_the_target_is_back() -> No
     schedule = BackupSchedule(backups, clock, backups, HOUR_S)
     asyncio.run(schedule.step())
     backups.is_away = True
-    schedule.hurry()
+    schedule.run_now()
     with pytest.raises(BackupTargetError):
         asyncio.run(schedule.step())
     assert backups.failed_count == 1
@@ -84,6 +84,6 @@ def test_a_backup_that_keeps_failing_is_attempted_a_few_times_per_hour() -> None
         clock.now_ms += 60_000
     assert backups.failed_count == 6
     backups.is_full = False
-    schedule.hurry()
+    schedule.run_now()
     asyncio.run(schedule.step())
     assert len(backups.times_ms) == 1

@@ -73,7 +73,7 @@ class _World:
             command = PutObject(self.log.new_id(), 1, key, metadata(), Content(b"x"))
             self.log.committed(command)
 
-    # LogOfNode
+    # LogReader
     def read(self, after: int, last: int, size_bytes_max: int) -> Sequence[LogEntry]:
         del size_bytes_max
         if after + 1 < self.first:

@@ -12,7 +12,7 @@ from rucket.jobs import garbage
 from rucket.jobs.garbage import GarbageCollector, remove_orphans
 from rucket.model.names import BlobId
 from rucket.ports.index import IndexReader, Row, Snapshot, Table
-from rucket.service.gc_watermark import publish_floor
+from rucket.service.gc_watermark import publish_watermark
 from rucket.service.reading import ContentStream
 from rucket.service.s3.objects import Deletion, delete_object
 from rucket.state.commands import RaiseClusterVersion
@@ -119,14 +119,14 @@ def test_a_long_read_of_many_blobs_is_never_cut_by_garbage(world: World) -> None
 
     async def scenario() -> bytes:
         world.put_of_blobs("key", [data[: 3 * MIB], data[3 * MIB : 6 * MIB], data[6 * MIB :]])
-        await publish_floor(world.gateway, floor)
+        await publish_watermark(world.gateway, floor)
         opened: OpenObject = await world.open("key")
         await delete_object(world.gateway, world.bucket, Deletion("key"))
         pieces: list[Piece] = []
         assert isinstance(opened.body, ContentStream)
         async for piece in opened.body:
             pieces.append(piece)
-            await publish_floor(world.gateway, floor)
+            await publish_watermark(world.gateway, floor)
             await put(world, "other", b"%d" % len(pieces))
             while await collector.step():
                 pass
@@ -135,7 +135,7 @@ def test_a_long_read_of_many_blobs_is_never_cut_by_garbage(world: World) -> None
 
     assert world.run(scenario()) == data
     assert len(world.blobs.finished) == 3
-    world.run(publish_floor(world.gateway, floor))
+    world.run(publish_watermark(world.gateway, floor))
     assert world.run(collector.step()) == 3
     assert not world.blobs.finished
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.jobs.runner import REMINDER_S, PassingTrouble
+from rucket.jobs.runner import REMINDER_S, RateLimitedErrorReporter
 from rucket.model.errors import OperatingError
 from tests.unit.fakes import FakeClock
 
@@ -15,13 +15,13 @@ if TYPE_CHECKING:
 def test_the_same_trouble_is_told_once_an_hour(caplog: pytest.LogCaptureFixture) -> None:
     """A disk may be full for days, and the job tries every few seconds."""
     clock = FakeClock()
-    trouble = PassingTrouble("copies", clock)
+    trouble = RateLimitedErrorReporter("copies", clock)
     for _ in range(100):
-        trouble.tell(OperatingError("no room"))
+        trouble.report(OperatingError("no room"))
         clock.now_ms += 1000
-    trouble.tell(OperatingError("no device"))
+    trouble.report(OperatingError("no device"))
     clock.now_ms += round(REMINDER_S * 1000)
-    trouble.tell(OperatingError("no device"))
+    trouble.report(OperatingError("no device"))
 
     assert [record.getMessage() for record in caplog.records] == [
         "copies: no room; trying again",

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.jobs.reencoding import LOOK_S_MAX, LOOK_S_MIN, Refitting
+from rucket.jobs.reencoding import LOOK_S_MAX, LOOK_S_MIN, ReencodeJob
 from rucket.model.errors import DeviceUnavailableError
 from rucket.model.records import MultipartUpload, ObjectMetadata, Part
 from rucket.ports.index import Table
@@ -50,10 +50,10 @@ class _Refitted:
         self.refitted_s = 0.0
         self.job = self.start()
 
-    def start(self) -> Refitting:
+    def start(self) -> ReencodeJob:
         """As another node does, or this one after a restart. It needs no keys."""
         gateway = replace(self.world.gateway, encryption=NO_ENCRYPTION)
-        return Refitting(gateway, self, self, bytes_per_s_max=MIB)
+        return ReencodeJob(gateway, self, self, bytes_per_s_max=MIB)
 
     def shrink(self) -> None:
         """A node leaves."""
@@ -83,7 +83,7 @@ class _Refitted:
         finished = self.world.blobs.finished
         return [[finished[each.blob_id] for each in extents] for extents in named]
 
-    # Fit
+    # LayoutCheck
     def is_too_wide(self, blob_id: bytes) -> bool:
         return blob_id in self.wide
 

@@ -75,7 +75,7 @@ class _Ports:
         )
         self.log.committed(command)
 
-    # LogOfNode
+    # LogReader
     def read(self, after: int, last: int, size_bytes_max: int) -> Sequence[LogEntry]:
         del size_bytes_max
         if after + 1 < self.first:
@@ -89,7 +89,7 @@ class _Ports:
     async def commit(self, command: Record) -> Outcome:
         return self.log.apply(command)
 
-    # OtherRegion
+    # PeerRegion
     def greet(self, own_name: str) -> Greeting:
         assert own_name == SETTINGS.region
         self._check_way()

@@ -15,7 +15,7 @@ from rucket.jobs.runner import (
     Job,
     Runner,
     RunnerPorts,
-    Turn,
+    StepResult,
     every,
     paced,
     while_found,
@@ -98,15 +98,15 @@ class World:
         )
         self.runner = Runner(ports)
 
-    def step(self, *results: float | Exception) -> Callable[[], Coroutine[None, None, Turn]]:
+    def step(self, *results: float | Exception) -> Callable[[], Coroutine[None, None, StepResult]]:
         """A step with these results, of which the last one is repeated."""
 
-        async def turn() -> Turn:
+        async def turn() -> StepResult:
             result = results[min(len(self.runs_s), len(results) - 1)]
             self.runs_s.append(round(self.scheduler.now_s, 1))
             if isinstance(result, Exception):
                 raise result
-            return Turn(result, done_count=1)
+            return StepResult(result, done_count=1)
 
         return turn
 
@@ -149,7 +149,7 @@ def test_a_job_that_yields_leaves_saturated_processors_to_requests(
     world.is_saturated = is_saturated
     counted = world.step(0.1)
 
-    async def step() -> Turn:
+    async def step() -> StepResult:
         turn = await counted()
         await world.tasks.sleep(step_s)
         return turn
@@ -220,7 +220,7 @@ def test_the_leader_alone_does_what_one_node_does_for_all(world: World) -> None:
         name="any",
         step=world.step(1),
         retry_s=1,
-        is_leaders=True,
+        leader_only=True,
         stand_by=lambda: stood_by.append(world.scheduler.now_s),
     )
 
@@ -281,7 +281,7 @@ def test_a_job_that_is_paused_while_it_asks_who_leads_does_not_begin(world: Worl
         assert world.runner.status()[0].state is JobState.PAUSED
 
     world.cluster.view = view
-    world.run(Job(name="any", step=world.step(1), retry_s=1, is_leaders=True), scenario())
+    world.run(Job(name="any", step=world.step(1), retry_s=1, leader_only=True), scenario())
     assert not world.runs_s
 
 
@@ -293,7 +293,7 @@ def test_an_operator_has_a_job_run_now(world: World) -> None:
         world.runs_s.append(round(world.scheduler.now_s, 1))
         return 0
 
-    job = Job(name="any", step=every(1000, work), retry_s=1, hurry=lambda: hurried.append(True))
+    job = Job(name="any", step=every(1000, work), retry_s=1, run_now=lambda: hurried.append(True))
 
     async def scenario() -> None:
         for number in (1, 2):

@@ -22,7 +22,7 @@ from rucket.model.errors import (
     OverloadedError,
     StorageFullError,
 )
-from rucket.net.commit_protocol import AnswerKind, RequestKind, decode, encode, encode_hello
+from rucket.net.commit_protocol import RequestKind, ResponseKind, decode, encode, encode_hello
 from rucket.net.commit_server import CommitServer
 from rucket.net.remote_commits import RemoteCommits
 from rucket.net.unix_sockets import UnixSockets
@@ -434,7 +434,7 @@ def _answering(answer: bytes) -> Callable[[Connection], Awaitable[None]]:
             for message in await connection.receive():
                 kind, request_id, _ = decode(message)
                 if kind == RequestKind.COMMIT:
-                    connection.send(encode(AnswerKind.OUTCOME, request_id, answer))
+                    connection.send(encode(ResponseKind.OUTCOME, request_id, answer))
 
     return handler
 

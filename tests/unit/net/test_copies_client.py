@@ -6,7 +6,7 @@ from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any
 
 from rucket.model.names import ID_SIZE_BYTES, BlobId
-from rucket.net.replica_client import CopiesClient
+from rucket.net.replica_client import ReplicaClient
 from tests.unit.cluster.loopback_cluster import PATIENCE_S, Node, ServiceLoop
 
 if TYPE_CHECKING:
@@ -22,13 +22,13 @@ def test_a_connection_is_given_back_once_nobody_waits_on_it(
 ) -> None:
     """Else the end of an upload would hide from the watch who waits there next."""
     were_watched: list[bool] = []
-    keep = CopiesClient.keep
+    keep = ReplicaClient.release
 
-    def noted_keep(self: CopiesClient, connection: Connection, **options: Any) -> None:
+    def noted_keep(self: ReplicaClient, connection: Connection, **options: Any) -> None:
         were_watched.append(connection in self._busy)
         keep(self, connection, **options)
 
-    monkeypatch.setattr(CopiesClient, "keep", noted_keep)
+    monkeypatch.setattr(ReplicaClient, "release", noted_keep)
     loop, has_ended = ServiceLoop(), SimpleQueue[bool]()
     node = Node(tmp_path, "one", loop)
     node.start()

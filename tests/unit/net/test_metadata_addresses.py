@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rucket.net.metadata_addresses import is_metadata_address, is_place_of_member
+from rucket.net.metadata_addresses import is_metadata_address, is_valid_node_address
 
 
 @pytest.mark.parametrize(
@@ -13,14 +13,14 @@ from rucket.net.metadata_addresses import is_metadata_address, is_place_of_membe
 def test_a_metadata_service_is_known_in_all_spellings(host) -> None:
     """And no member is there."""
     assert is_metadata_address(host)
-    assert not is_place_of_member(host)
+    assert not is_valid_node_address(host)
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "10.0.0.1", "fd00::1"])
 def test_addresses_of_machines_are_none(host) -> None:
     """Members may be there."""
     assert not is_metadata_address(host)
-    assert is_place_of_member(host)
+    assert is_valid_node_address(host)
 
 
 @pytest.mark.parametrize("host", ["node-1", "", "169.254.169"])

@@ -15,10 +15,10 @@ from rucket.service.encryption.object_encryption import NO_ENCRYPTION
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.incoming import IncomingChanges
 from rucket.service.geo.outgoing import OutgoingChanges
-from rucket.service.geo.own_region import CommitsOfRegion
+from rucket.service.geo.own_region import RegionCommits
 from rucket.service.geo.restoring import Restore, RestoreSource
 from rucket.state.apply import changes_something
-from rucket.state.changes import EntityChange, changes_of, is_told_here
+from rucket.state.changes import EntityChange, changes_of, is_replicated_from_here
 from rucket.state.cluster_version import CLUSTER_VERSION, NEWEST
 from rucket.state.commands import JoinRegions, RaiseClusterVersion
 from rucket.state.entities import has_entities
@@ -66,7 +66,7 @@ class Site:
         self._positions: dict[Site, int] = {}
         self.gateway = replace(
             self.node.gateway,
-            commits=CommitsOfRegion(self._log, name),
+            commits=RegionCommits(self._log, name),
             clock=clock,
             random=FakeRandom(seed),
             settings=replace(SETTINGS, other_regions=("other",) if name else ()),
@@ -92,7 +92,7 @@ class Site:
         changes = [
             change
             for command, hlc in commands
-            if is_told_here(self.index, command)
+            if is_replicated_from_here(self.index, command)
             for change in changes_of(command, hlc)
         ]
         await self.send_changes(other, list(dict.fromkeys(changes)))

@@ -22,10 +22,10 @@ from rucket.state.commands import ChangeClusterNode
 from tests.unit.cluster_fakes import MEMBERS, FakeCluster, gateway_of
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 
-async def _region() -> Gateway:
+async def _region() -> ServiceContext:
     """A gateway of a region of which each node has said where it is."""
     gateway = gateway_of(FakeCluster())
     for number, name in enumerate(MEMBERS, 1):
@@ -33,7 +33,7 @@ async def _region() -> Gateway:
     return gateway
 
 
-async def _start(gateway: Gateway, name: str, address: str) -> None:
+async def _start(gateway: ServiceContext, name: str, address: str) -> None:
     """Has a node say where it is."""
     commit_id = gateway.random.token_bytes(ID_SIZE_BYTES)
     await gateway.commits.commit(ChangeClusterNode(commit_id, name, address))

@@ -19,13 +19,13 @@ from tests.unit.service.payloads import content
 from tests.unit.service.world import World
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 BODIES = [content(3 * 1024 * 1024), b"", b"rest"]
 HALF_AN_HOUR_S = 30 * 60
 
 
-def _move(world: World, gateway: Gateway | None = None) -> None:
+def _move(world: World, gateway: ServiceContext | None = None) -> None:
     version = name_of(find(world, "a"))
     gateway = gateway or world.gateway
     world.run(move_to_class(gateway, world.bucket, "a", version, "STANDARD_IA"))

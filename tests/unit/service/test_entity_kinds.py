@@ -69,7 +69,7 @@ def _sample(kind: EntityKind[Any]) -> Any:
 async def _write_sample(site: Site, kind: EntityKind[Any]) -> EntityKey:
     root = find_requester(site.gateway, ROOT.name)
     assert root is not None
-    user = await iam.create_below(site.gateway, root, "owner", "/")
+    user = await iam.create_iam_user(site.gateway, root, "owner", "/")
     key_id = (await iam.add_access_key(site.gateway, user)).access_key_id
     name = key_id if kind is INACTIVE_KEY else "name" * (len(kind.key_parts) - 1)
     write = kind.write(user.canonical_id, _sample(kind), name)

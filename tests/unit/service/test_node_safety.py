@@ -24,7 +24,7 @@ from tests.unit.cluster_fakes import FakeCluster, FakeRepairBacklog, gateway_of
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 SIX = ("a", "b", "c", "d", "e", "f")
 
@@ -60,7 +60,7 @@ class _Backlog(FakeRepairBacklog):
         return set(self._names) - set(self._diskless)
 
 
-async def _gateway(cluster: _Cluster, diskless: Sequence[str] = ()) -> Gateway:
+async def _gateway(cluster: _Cluster, diskless: Sequence[str] = ()) -> ServiceContext:
     names = list(cluster.roles)
     gateway = replace(gateway_of(cluster), repair_backlog=_Backlog(names, diskless))
     for number, name in enumerate(names, 1):
@@ -68,12 +68,12 @@ async def _gateway(cluster: _Cluster, diskless: Sequence[str] = ()) -> Gateway:
     return gateway
 
 
-async def _change(gateway: Gateway, name: str, **fields) -> None:
+async def _change(gateway: ServiceContext, name: str, **fields) -> None:
     commit_id = gateway.random.token_bytes(ID_SIZE_BYTES)
     await gateway.commits.commit(ChangeClusterNode(commit_id, name, **fields))
 
 
-def _states(gateway: Gateway) -> dict[str, NodeState]:
+def _states(gateway: ServiceContext) -> dict[str, NodeState]:
     with gateway.index.snapshot() as snapshot:
         return {node.name: node.state for node in cluster_nodes(snapshot)}
 

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rucket.model.errors import StorageFullError
-from rucket.service.gc_watermark import publish_floor
+from rucket.service.gc_watermark import publish_watermark
 from rucket.service.open_readers import OpenReaders
 from tests.unit.service.actions import put
 from tests.unit.service.payloads import MIB, content
@@ -31,7 +31,7 @@ def test_no_floor_is_above_what_an_open_reader_may_see(steps: list[str | int]) -
         if step == "begin":
             open_reads.append((readers.begin(), applied_hlc))
         elif step == "rise":
-            floor_hlc = readers.raise_floor(applied_hlc, 0.0)
+            floor_hlc = readers.raise_watermark(applied_hlc, 0.0)
             assert all(floor_hlc <= seen for _, seen in open_reads)
             assert open_reads or floor_hlc == applied_hlc
         elif isinstance(step, int) and step < len(open_reads):
@@ -39,17 +39,17 @@ def test_no_floor_is_above_what_an_open_reader_may_see(steps: list[str | int]) -
 
     for epoch, _ in open_reads:
         epoch.end()
-    assert readers.raise_floor(applied_hlc, 0.0) == applied_hlc
+    assert readers.raise_watermark(applied_hlc, 0.0) == applied_hlc
 
 
 def test_a_reader_counts_for_a_bounded_time() -> None:
     """Garbage can't be kept for ever by a client that reads a byte an hour."""
     readers = OpenReaders(_LEASE_S_MAX)
-    readers.raise_floor(10, 100.0)
+    readers.raise_watermark(10, 100.0)
     slow = readers.begin()
 
-    assert readers.raise_floor(20, 100.0 + _LEASE_S_MAX - 1) == 10
-    assert readers.raise_floor(30, 100.0 + _LEASE_S_MAX) == 30
+    assert readers.raise_watermark(20, 100.0 + _LEASE_S_MAX - 1) == 10
+    assert readers.raise_watermark(30, 100.0 + _LEASE_S_MAX) == 30
     slow.end()
 
 
@@ -71,15 +71,15 @@ def test_a_stream_keeps_the_floor_down_until_it_is_closed() -> None:
 
     async def scenario() -> None:
         await put(world, "key", content(3 * MIB))
-        await publish_floor(world.gateway, lease)
+        await publish_watermark(world.gateway, lease)
         opened = await world.open("key")
         await put(world, "other", b"x")
-        await publish_floor(world.gateway, lease)
+        await publish_watermark(world.gateway, lease)
         await world.close(opened)
         lease.is_broken = True
-        await publish_floor(world.gateway, lease)
+        await publish_watermark(world.gateway, lease)
         lease.is_broken = False
-        await publish_floor(world.gateway, lease)
+        await publish_watermark(world.gateway, lease)
 
     world.run(scenario())
 

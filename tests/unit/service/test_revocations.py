@@ -58,7 +58,7 @@ async def _create_account(site: Site) -> str:
 async def _create_user(site: Site, name: str = "app") -> tuple[User, str]:
     root = find_requester(site.gateway, "team")
     assert root is not None
-    user = await iam.create_below(site.gateway, root, name, "/")
+    user = await iam.create_iam_user(site.gateway, root, name, "/")
     return user, (await iam.add_access_key(site.gateway, user)).access_key_id
 
 
@@ -119,7 +119,7 @@ REVOCATIONS: dict[
         lambda site, team: "deny" in _iam(site, team).policies,
     ),
     "user moved": (
-        lambda site, team: iam.move_below(site.gateway, team.user, "/former/"),
+        lambda site, team: iam.move_iam_user(site.gateway, team.user, "/former/"),
         lambda site, team: _iam(site, team).path == "/former/",
     ),
     "user deleted": (
@@ -377,7 +377,7 @@ async def test_a_user_that_came_back_before_the_upgrade_keeps_working(sites: Sit
     await restored.restore(eu)
     for site in (eu, us):
         await site.finish_upgrade()
-        await iam.move_below(site.gateway, team.user, "/other/")
+        await iam.move_iam_user(site.gateway, team.user, "/other/")
         await settle(eu, us)
 
     assert [_works(site, key_id) for site in (eu, us, restored)] == [True] * 3

@@ -1,7 +1,7 @@
 """The readiness of a node whose devices fill up."""
 
 from rucket.model.errors import OperatingError
-from rucket.service.capacity_health import LOOK_INTERVAL_S, RoomHealth
+from rucket.service.capacity_health import LOOK_INTERVAL_S, CapacityHealth
 from tests.simulator.test_scheduler import Run
 
 
@@ -16,7 +16,7 @@ def test_a_gateway_that_is_rarely_checked_answers_by_the_present_state():
 
     async def answers():
         nonlocal state
-        health = RoomHealth(is_full_alone, run.tasks)
+        health = CapacityHealth(is_full_alone, run.tasks)
         found = [health.is_good()]
         for next_state in ("full", "room", "full", "broken", "full"):
             await run.tasks.sleep(60)

@@ -16,7 +16,7 @@ from rucket.model.errors import (
 )
 from rucket.model.names import BlobId
 from rucket.model.records import Content, Extent
-from rucket.service.geo.own_region import CommitsOfRegion
+from rucket.service.geo.own_region import RegionCommits
 from rucket.service.peer_deletions import permit_peer_deletion
 from rucket.service.s3.ingest import commit_new_blobs, discard, store_small_blob
 from rucket.state.commands import DeleteObject, PutObject
@@ -45,7 +45,7 @@ def test_a_failure_to_reach_other_regions_keeps_the_committed_blob() -> None:
     """A device error after the local commit is reported as an unknown outcome."""
     world, put = _written()
     global_writes = SimpleNamespace(spread=_raising(DeviceUnavailableError("cannot read")))
-    gateway = replace(world.gateway, commits=CommitsOfRegion(world.commits, "eu", global_writes))
+    gateway = replace(world.gateway, commits=RegionCommits(world.commits, "eu", global_writes))
 
     with pytest.raises(CommitUnknownError, match="committed here"):
         world.run(commit_new_blobs(gateway, put, put.content))

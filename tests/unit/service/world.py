@@ -9,7 +9,7 @@ from rucket.model.errors import NoSuchKey
 from rucket.model.records import Content, Extent, ObjectMetadata
 from rucket.ports.log import LogEntry
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption
-from rucket.service.gateway import Gateway, ServiceSettings
+from rucket.service.gateway import ServiceContext, ServiceSettings
 from rucket.service.reading import ByteSpan, ContentStream
 from rucket.service.s3.objects import OpenObject, open_object
 from rucket.state.apply import apply_entries
@@ -102,7 +102,7 @@ class World:
         self.blobs = FakeBlobs()
         self.commits = DirectCommits(self)
         self.random = SimulatedRandom(self.scheduler, "gateway")
-        self.gateway = Gateway(
+        self.gateway = ServiceContext(
             index=self.index,
             commits=self.commits,
             blobs=self.blobs,

@@ -17,7 +17,7 @@ from rucket.state.changes import (
     find_changed_bucket,
     find_changed_versions,
     find_removal,
-    is_told_here,
+    is_replicated_from_here,
 )
 from rucket.state.commands import (
     JoinRegions,
@@ -85,7 +85,7 @@ class Region(AppliedLog):
         found = []
         for entry in entries:
             command = decode_command(entry.payload)
-            if entry.sequence_number in idle or not is_told_here(self.index, command):
+            if entry.sequence_number in idle or not is_replicated_from_here(self.index, command):
                 continue
             for change in changes_of(command, entry.hlc):
                 found += self.tell(change)

@@ -7,7 +7,7 @@ from rucket.state.commands import NoteStream, PauseMoving
 from rucket.state.job_notes import job_switches, pause_job, start_job
 from rucket.state.rules.cluster_rules import pause_moving
 from rucket.state.rules.stream_rules import note_stream
-from rucket.store.log_cursors import LogNeededByStreams
+from rucket.store.log_cursors import StreamLogRetention
 from tests.unit.fakes import FakeIndex
 
 ID = bytes(16)
@@ -44,7 +44,7 @@ def test_no_log_is_kept_for_a_paused_job():
     """Streams hold it back by their positions, and jobs have none."""
     index = FakeIndex()
     index.close = lambda: None
-    needs = LogNeededByStreams(lambda: index, _Log(), 1 << 30)
+    needs = StreamLogRetention(lambda: index, _Log(), 1 << 30)
     note_stream(pause_job(ID, "scrub", is_paused=True), 1, index)
     assert needs.first_needed() is None
     note_stream(NoteStream(ID, "geo/us", StreamPosition(7, 1)), 1, index)

@@ -14,8 +14,8 @@ from hypothesis import strategies as st
 from rucket.disk.os_disk import OsDisk
 from rucket.store.lease_files import (
     LEASE_SIZE_BYTES,
-    LeaseFile,
-    LeaseFiles,
+    WatermarkFile,
+    WatermarkFiles,
     decode_lease,
     encode_lease,
 )
@@ -28,8 +28,8 @@ _SILENCE_S_MAX = 100.0
 _PROCESS = """
 import sys, time
 from rucket.disk.os_disk import OsDisk
-from rucket.store.lease_files import LeaseFile
-LeaseFile(OsDisk(), sys.argv[1], "other").publish(7)
+from rucket.store.lease_files import WatermarkFile
+WatermarkFile(OsDisk(), sys.argv[1], "other").publish(7)
 print("published", flush=True)
 time.sleep(600)
 """
@@ -41,15 +41,15 @@ def clock() -> FakeClock:
 
 
 @pytest.fixture
-def leases(tmp_path: Path, clock: FakeClock) -> LeaseFiles:
-    return LeaseFiles(OsDisk(), str(tmp_path / "leases"), clock, _SILENCE_S_MAX)
+def leases(tmp_path: Path, clock: FakeClock) -> WatermarkFiles:
+    return WatermarkFiles(OsDisk(), str(tmp_path / "leases"), clock, _SILENCE_S_MAX)
 
 
-def _lease(tmp_path: Path, name: str) -> LeaseFile:
-    return LeaseFile(OsDisk(), str(tmp_path / "leases"), name)
+def _lease(tmp_path: Path, name: str) -> WatermarkFile:
+    return WatermarkFile(OsDisk(), str(tmp_path / "leases"), name)
 
 
-def test_the_lowest_floor_of_all_counts(tmp_path: Path, leases: LeaseFiles) -> None:
+def test_the_lowest_floor_of_all_counts(tmp_path: Path, leases: WatermarkFiles) -> None:
     """Until its process says another one, or that it has ended."""
     one, other = _lease(tmp_path, "one"), _lease(tmp_path, "other")
     assert leases.lowest_floor_hlc() is None
@@ -66,7 +66,7 @@ def test_the_lowest_floor_of_all_counts(tmp_path: Path, leases: LeaseFiles) -> N
     assert leases.lowest_floor_hlc() is None
 
 
-def test_the_floor_of_a_killed_process_goes_with_it(tmp_path: Path, leases: LeaseFiles) -> None:
+def test_the_floor_of_a_killed_process_goes_with_it(tmp_path: Path, leases: WatermarkFiles) -> None:
     """The file it left is removed."""
     with subprocess.Popen(
         [sys.executable, "-c", _PROCESS, str(tmp_path / "leases")], stdout=subprocess.PIPE
@@ -83,7 +83,7 @@ def test_the_floor_of_a_killed_process_goes_with_it(tmp_path: Path, leases: Leas
 
 
 def test_a_process_that_is_silent_for_long_is_not_waited_for(
-    tmp_path: Path, leases: LeaseFiles, clock: FakeClock, caplog: pytest.LogCaptureFixture
+    tmp_path: Path, leases: WatermarkFiles, clock: FakeClock, caplog: pytest.LogCaptureFixture
 ) -> None:
     """It was stopped, perhaps for ever: the log says so, once. It counts again when it speaks."""
     lease = _lease(tmp_path, "stopped")
@@ -113,7 +113,7 @@ def test_a_lease_reads_back_as_written(floor_hlc: int, publication: int) -> None
 
 
 def test_a_lease_caught_while_it_is_written_holds_everything(
-    tmp_path: Path, leases: LeaseFiles
+    tmp_path: Path, leases: WatermarkFiles
 ) -> None:
     """Until it can be read."""
     lease = _lease(tmp_path, "one")

@@ -10,7 +10,7 @@ from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.model.records import StreamPosition
 from rucket.state.commands import NoteStream
-from rucket.store.log_cursors import LOG_CURSOR, LogCursors, LogNeededByCursors, LogNeededByStreams
+from rucket.store.log_cursors import LOG_CURSOR, CursorLogRetention, LogCursors, StreamLogRetention
 from tests.unit.state.applied_log import AppliedLog
 
 if TYPE_CHECKING:
@@ -67,7 +67,7 @@ def test_the_log_is_kept_for_the_last_consumer_but_not_for_ever(tmp_path: Path) 
     """
     cursors = LogCursors(OsDisk(), str(tmp_path))
     log = _SizedLog(1)
-    needed = LogNeededByCursors(cursors, log, 1000)
+    needed = CursorLogRetention(cursors, log, 1000)
     assert needed.first_needed() is None
 
     cursors.save("a", 10)
@@ -85,7 +85,7 @@ def test_each_stream_has_the_log_kept_up_to_its_own_bound() -> None:
     of another region need none of this one.
     """
     log = AppliedLog()
-    needed = LogNeededByStreams(lambda: log.index, _SizedLog(100), 1000, {"events": 2000})
+    needed = StreamLogRetention(lambda: log.index, _SizedLog(100), 1000, {"events": 2000})
     assert needed.first_needed() is None
 
     for name, position in (("events", 70), ("geo/eu", 120), ("heard/eu", 3)):

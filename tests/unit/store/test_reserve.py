@@ -37,17 +37,17 @@ def test_a_command_that_stores_something_needs_more_room_than_the_reserve(tmp_pa
     reserve = Reserve(disk, str(tmp_path))
 
     reserve.look()
-    assert not reserve.has_room
+    assert not reserve.has_free_space
     assert not (tmp_path / RESERVE_NAME).exists()
 
     disk.free[str(tmp_path)] = 128 * _MIB
     reserve.look()
-    assert reserve.has_room
+    assert reserve.has_free_space
     assert (tmp_path / RESERVE_NAME).stat().st_blocks * 512 >= 64 * _MIB
 
     disk.free[str(tmp_path)] = 63 * _MIB
     reserve.look()
-    assert not reserve.has_room
+    assert not reserve.has_free_space
 
     assert reserve.release()
     assert not reserve.release()

@@ -27,7 +27,7 @@ from rucket.state.outcomes import Committed, Outcome, Rejected
 from rucket.state.rows import find_object
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
 from rucket.store.read_lease import ReadLease
-from rucket.store.store import NeedsLog, Store
+from rucket.store.store import LogRetention, Store
 from rucket.store.wal.wal import Wal
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 class _Reserve:
     """The room that a log lacks from some moment on."""
 
-    has_room = True
+    has_free_space = True
 
     def __init__(self) -> None:
         self.is_needed = self.was_released_on_loop = False
@@ -76,7 +76,7 @@ class _FullLog:
 
 @asynccontextmanager
 async def _running(
-    directory: Path, log_users: Sequence[NeedsLog] = (), reserve: _Reserve | None = None
+    directory: Path, log_users: Sequence[LogRetention] = (), reserve: _Reserve | None = None
 ) -> AsyncIterator[tuple[Store, SqliteIndex, int]]:
     tasks = AsyncioTasks(2)
     disk = OsDisk()

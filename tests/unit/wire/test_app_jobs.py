@@ -18,7 +18,7 @@ from tests.unit.in_process_client import Client
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 SCRUB = JobStatus("scrub", JobState.WAITING, progress=0.5, next_run_ms=7)
 
@@ -31,7 +31,7 @@ class Jobs:
         return {"one": (SCRUB,), "two": None}
 
 
-def run(make: Callable[[], Gateway], scenario: Callable[..., Awaitable[None]]) -> None:
+def run(make: Callable[[], ServiceContext], scenario: Callable[..., Awaitable[None]]) -> None:
     """Runs a scenario, which is given a function that asks a gateway of `make`."""
 
     async def body() -> None:

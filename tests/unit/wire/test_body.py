@@ -24,7 +24,12 @@ from rucket.model.errors import (
 )
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.service.upload_memory import UploadMemory
-from rucket.wire.s3.protocol.body import IncomingBytes, RequestBody, read_promises, read_small
+from rucket.wire.s3.protocol.body import (
+    IncomingBytes,
+    RequestBody,
+    parse_declared_digests,
+    read_small,
+)
 from rucket.wire.sigv4.payload_hash import parse_payload_hash
 from rucket.wire.sigv4.signature import SigningContext
 from tests.unit.fakes import SETTINGS, FakeClock
@@ -66,7 +71,7 @@ def read(
         incoming = IncomingBytes(
             Transfer(deque(pieces)).receive, headers, tasks, FakeClock(), SETTINGS
         )
-        promises = read_promises(headers, context, checksum_covers_body=True)
+        promises = parse_declared_digests(headers, context, checksum_covers_body=True)
         settings = replace(SETTINGS, body_size_bytes_max=body_size_bytes_max)
         request_body = RequestBody(incoming, headers, context, promises, settings, tasks, memory)
         return await read_small(request_body, size_bytes_max)

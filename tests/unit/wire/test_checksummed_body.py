@@ -14,7 +14,12 @@ import pytest
 from rucket.model.checksums import ChecksumAlgorithm
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.service.upload_memory import UploadMemory
-from rucket.wire.s3.protocol.body import ChecksummedBody, IncomingBytes, RequestBody, read_promises
+from rucket.wire.s3.protocol.body import (
+    ChecksummedBody,
+    IncomingBytes,
+    RequestBody,
+    parse_declared_digests,
+)
 from rucket.wire.sigv4.payload_hash import parse_payload_hash
 from rucket.wire.sigv4.signature import SigningContext
 from tests.unit.fakes import SETTINGS, FakeClock
@@ -56,7 +61,7 @@ def test_nothing_is_hashed_twice(
         transfer = Transfer(deque([DATA[:4], DATA[4:]]))
         settings = replace(SETTINGS, body_size_bytes_max=500)
         incoming = IncomingBytes(transfer.receive, headers, tasks, FakeClock(), settings)
-        promises = read_promises(headers, context, checksum_covers_body=True)
+        promises = parse_declared_digests(headers, context, checksum_covers_body=True)
         request_body = RequestBody(
             incoming, headers, context, promises, settings, tasks, UploadMemory()
         )

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.ports.index import Table
-from rucket.store.index.offloading_reader import COLD_S, SqlitePatientReader
+from rucket.store.index.offloading_reader import COLD_S, OffloadingIndexReader
 from rucket.wire.app import make_app
 from tests.unit.fakes import ALICE, FakeIndex
 from tests.unit.in_process_client import Client
@@ -92,7 +92,7 @@ def test_a_cold_page_of_the_index_holds_up_nobody_else(method: str, target: str)
         index.__class__ = _ColdIndex
         assert isinstance(index, _ColdIndex)
         index.disk = disk
-        patient = SqlitePatientReader(lambda: index, setting.node.clock, disk.read_count)
+        patient = OffloadingIndexReader(lambda: index, setting.node.clock, disk.read_count)
         gateway = replace(setting.node.gateway, patient_index=patient)
         client = Client(make_app(gateway, setting.records), ALICE)
 
@@ -116,7 +116,7 @@ def test_threads_are_asked_only_while_pages_come_from_the_disk() -> None:
     async def scenario(setting: Setting) -> None:
         clock, counts = setting.node.clock, {"loop": 7, "thread": 0}
         name = "loop"
-        patient = SqlitePatientReader(lambda: setting.node.index, clock, lambda: counts[name])
+        patient = OffloadingIndexReader(lambda: setting.node.index, clock, lambda: counts[name])
         watched = patient.watch(setting.node.index)
 
         def read_cold(_: Snapshot) -> None:

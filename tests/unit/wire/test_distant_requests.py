@@ -18,7 +18,7 @@ from tests.unit.in_process_client import Client
 
 if TYPE_CHECKING:
     from rucket.model.errors import OperatingError
-    from rucket.ports.regions import ForwardedAnswer, ForwardedRequest
+    from rucket.ports.regions import ForwardedRequest, ForwardedResponse
 
 
 class Elsewhere:
@@ -33,16 +33,16 @@ class Elsewhere:
         self._pieces = [b"", b"data"]
 
     def forward(self, request: ForwardedRequest) -> Elsewhere:
-        """See `OtherRegion.forward`."""
+        """See `PeerRegion.forward`."""
         del request
         return self
 
     def read(self) -> bytes:
-        """See `ForwardedAnswer.read`."""
+        """See `ForwardedResponse.read`."""
         return self._pieces.pop()
 
     def close(self) -> None:
-        """See `ForwardedAnswer.close`."""
+        """See `ForwardedResponse.close`."""
         self.is_read = not self._pieces
         self.is_closed.set()
 
@@ -53,8 +53,8 @@ class Failing:
     def __init__(self, error: OperatingError) -> None:
         self._error = error
 
-    def forward(self, request: ForwardedRequest) -> ForwardedAnswer:
-        """See `OtherRegion.forward`."""
+    def forward(self, request: ForwardedRequest) -> ForwardedResponse:
+        """See `PeerRegion.forward`."""
         del request
         raise self._error
 

@@ -8,7 +8,7 @@ from urllib.parse import parse_qsl, urlsplit
 import pytest
 
 from rucket.model.replication import Place, ReplicationDestination, ReplicationRule
-from rucket.ports.http_peer import PeerAnswer, PeerLostError
+from rucket.ports.http_peer import PeerLostError, PeerResponse
 from rucket.service.bucket_replication.targets import (
     ReplicaRefusedError,
     SourceVersion,
@@ -66,21 +66,21 @@ class _Server:
             answer = self.answers.pop(0)
             if answer is None:
                 raise PeerLostError("gone")
-            return PeerAnswer(answer[0], {}, answer[1])
+            return PeerResponse(answer[0], {}, answer[1])
         url = urlsplit(request.target)
         query = dict(parse_qsl(url.query, keep_blank_values=True))
         if "uploads" in query:
             document = b"<InitiateMultipartUploadResult><UploadId>u</UploadId>"
-            return PeerAnswer(200, {}, document + b"</InitiateMultipartUploadResult>")
+            return PeerResponse(200, {}, document + b"</InitiateMultipartUploadResult>")
         if request.method == "POST":
             self.objects[url.path] = b"".join(self.parts[number] for number in sorted(self.parts))
-            return PeerAnswer(200, {}, b"<CompleteMultipartUploadResult/>")
+            return PeerResponse(200, {}, b"<CompleteMultipartUploadResult/>")
         body = b"?" + body[1:] if self.damages else body
         if "partNumber" in query:
             self.parts[int(query["partNumber"])] = body
         else:
             self.objects[url.path] = body
-        return PeerAnswer(200, {"etag": f'"{hashlib.md5(body).hexdigest()}"'}, b"")
+        return PeerResponse(200, {"etag": f'"{hashlib.md5(body).hexdigest()}"'}, b"")
 
 
 def _send(server, data=b"data", wait_s=lambda _: 0.0):

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 import pytest
 
-from rucket.service.authorization.condition_keys import TOLD_KEYS
+from rucket.service.authorization.condition_keys import PROVIDED_KEYS
 from rucket.service.authorization.requester import ANONYMOUS, Requester
 from rucket.wire.http.request_target import parse_query
 from rucket.wire.s3.protocol.body import NO_BODY
@@ -41,7 +41,7 @@ REQUEST = S3Request(
         "x-amz-tagging": "team=a%20b&x=",
         **{
             key.removeprefix("s3:"): "set"
-            for key in TOLD_KEYS
+            for key in PROVIDED_KEYS
             if key.startswith("s3:x-amz-") and key != "s3:x-amz-copy-source"
         },
     },
@@ -64,7 +64,7 @@ def _told(request: S3Request, key: str) -> Any:
 
 def test_every_key_that_policies_may_ask_for_is_told() -> None:
     """As S3's documentation has it."""
-    assert {key: _told(REQUEST, key) for key in TOLD_KEYS if "x-amz" not in key} == {
+    assert {key: _told(REQUEST, key) for key in PROVIDED_KEYS if "x-amz" not in key} == {
         "aws:currenttime": "2023-11-14T22:13:20.000Z",
         "aws:epochtime": "1700000000",
         "aws:principalaccount": "111111111111",
@@ -101,7 +101,7 @@ def test_every_key_that_policies_may_ask_for_is_told() -> None:
     assert _told(REQUEST, "s3:x-amz-copy-source") == "from/a key"
     assert _told(REQUEST, "S3:RequestObjectTag/team") == "a b"
     assert _told(REQUEST, "s3:RequestObjectTag/Team") is None
-    assert all(_told(REQUEST, key) for key in TOLD_KEYS - {"aws:username"})
+    assert all(_told(REQUEST, key) for key in PROVIDED_KEYS - {"aws:username"})
 
 
 @pytest.mark.parametrize(

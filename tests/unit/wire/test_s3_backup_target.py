@@ -14,10 +14,10 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 
 from rucket.model.errors import BackupTargetError
-from rucket.ports.http_peer import HttpPeer, PeerAnswer, PeerCall, PeerLostError, PeerRequest
+from rucket.ports.http_peer import HttpPeer, PeerCall, PeerLostError, PeerRequest, PeerResponse
 from rucket.runtime.system import SystemRandom
 from rucket.runtime.system_threads import SystemThreads
-from rucket.wire.s3_client.backup_bucket import S3Place
+from rucket.wire.s3_client.backup_bucket import S3Location
 from rucket.wire.s3_client.backup_target import S3BackupTarget
 from rucket.wire.s3_client.peer import S3Peer
 from rucket.wire.sigv4.signer import SigningCredentials
@@ -48,7 +48,7 @@ class _Store(HttpPeer):
     def __init__(self, conditions: str = "honoured") -> None:
         self.objects: dict[str, bytes] = {}
         self.conditions = conditions
-        self.scripted: Iterator[PeerAnswer] = iter(())
+        self.scripted: Iterator[PeerResponse] = iter(())
         self.allows_deletes = True
         self.lost = 0
         self.put_count = 0
@@ -58,7 +58,7 @@ class _Store(HttpPeer):
     def begin(self, request: PeerRequest) -> PeerCall:
         return _Call(self, request)
 
-    def answer(self, request: PeerRequest, body: bytes) -> PeerAnswer:
+    def answer(self, request: PeerRequest, body: bytes) -> PeerResponse:
         """Processes a request."""
         self.before_request()
         if self.lost:
@@ -78,13 +78,13 @@ class _Store(HttpPeer):
                 return _refusal(403, "AccessDenied")
             case "DELETE":
                 self.objects.pop(url.path, None)
-                return PeerAnswer(204, {}, b"")
+                return PeerResponse(204, {}, b"")
             case _ if found is None:
                 return _refusal(404, "NoSuchKey")
             case _:
                 return _read(found, etag, request.headers.get("range", "bytes=0-"))
 
-    def _put(self, path: str, headers: dict[str, str], body: bytes, etag: str) -> PeerAnswer:
+    def _put(self, path: str, headers: dict[str, str], body: bytes, etag: str) -> PeerResponse:
         if headers.get("content-md5") != base64.b64encode(hashlib.md5(body).digest()).decode():
             return _refusal(400, "InvalidRequest")
         if "if-match" in headers or "if-none-match" in headers:
@@ -94,9 +94,9 @@ class _Store(HttpPeer):
                 return _refusal(412, "PreconditionFailed")
         self.objects[path] = body
         self.put_count += 1
-        return PeerAnswer(200, {"etag": hashlib.md5(body).hexdigest()}, b"")
+        return PeerResponse(200, {"etag": hashlib.md5(body).hexdigest()}, b"")
 
-    def _list(self, query: dict[str, list[str]]) -> PeerAnswer:
+    def _list(self, query: dict[str, list[str]]) -> PeerResponse:
         """Returns two keys per page, and an empty page before each of those pages."""
         kind, _, after = query.get("continuation-token", ["empty:"])[0].partition(":")
         if kind == "empty":
@@ -106,24 +106,24 @@ class _Store(HttpPeer):
         return _page(keys[:2], f"empty:{keys[1]}" if len(keys) > 2 else None)
 
 
-def _page(keys: list[str], token: str | None) -> PeerAnswer:
+def _page(keys: list[str], token: str | None) -> PeerResponse:
     """A page that is truncated unless `token` is None."""
     body = "".join(f"<Contents><Key>{key}</Key></Contents>" for key in keys)
     body += f"<IsTruncated>{'false' if token is None else 'true'}</IsTruncated>"
     if token:
         body += f"<NextContinuationToken>{token}</NextContinuationToken>"
-    return PeerAnswer(200, {}, f"<ListBucketResult>{body}</ListBucketResult>".encode())
+    return PeerResponse(200, {}, f"<ListBucketResult>{body}</ListBucketResult>".encode())
 
 
-def _refusal(status: int, code: str) -> PeerAnswer:
-    return PeerAnswer(status, {}, f"<Error><Code>{code}</Code></Error>".encode())
+def _refusal(status: int, code: str) -> PeerResponse:
+    return PeerResponse(status, {}, f"<Error><Code>{code}</Code></Error>".encode())
 
 
-def _read(found: bytes, etag: str, span: str) -> PeerAnswer:
+def _read(found: bytes, etag: str, span: str) -> PeerResponse:
     start, _, end = span.removeprefix("bytes=").partition("-")
     body = found[int(start) : int(end) + 1 if end else None][:_ANSWER_SIZE_BYTES_MAX]
     said = f"bytes {start}-{int(start) + len(body) - 1}/{len(found)}"
-    return PeerAnswer(206, {"etag": etag, "content-range": said}, body)
+    return PeerResponse(206, {"etag": etag, "content-range": said}, body)
 
 
 class _Call(PeerCall):
@@ -133,7 +133,7 @@ class _Call(PeerCall):
     def send(self, piece: Buffer) -> None:
         self._body += piece
 
-    def finish(self) -> PeerAnswer:
+    def finish(self) -> PeerResponse:
         return self._store.answer(self._request, self._body)
 
     def close(self) -> None:
@@ -161,7 +161,7 @@ def _target(store: _Store, while_sleeping=lambda: None, threads=None) -> S3Backu
 
     keys = SigningCredentials("access", "secret", "us-east-1")
     peer = S3Peer(store, keys, None, store.clock)  # type: ignore[arg-type] # it awaits nothing
-    place = S3Place("bucket", "prefix/")
+    place = S3Location("bucket", "prefix/")
     return S3BackupTarget(peer, place, threads or _NoThreads(), SystemRandom(), sleep)
 
 
@@ -224,15 +224,15 @@ def test_a_listing_without_tokens_continues_after_its_last_key() -> None:
 @pytest.mark.parametrize(
     "response",
     [
-        PeerAnswer(301, {"x-amz-bucket-region": "eu-central-1"}, b""),
-        PeerAnswer(
+        PeerResponse(301, {"x-amz-bucket-region": "eu-central-1"}, b""),
+        PeerResponse(
             400,
             {},
             b"<Error><Code>AuthorizationHeaderMalformed</Code><Region>eu-central-1</Region></Error>",
         ),
     ],
 )
-def test_a_wrong_region_is_reported_with_the_right_one(response: PeerAnswer) -> None:
+def test_a_wrong_region_is_reported_with_the_right_one(response: PeerResponse) -> None:
     """The error names the setting to change."""
     store = _Store()
     store.scripted = iter([response])

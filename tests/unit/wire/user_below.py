@@ -38,7 +38,7 @@ async def user_below(setting: Setting, root: str = "alice") -> UserBelow:
     gateway = setting.node.gateway
     requester = find_requester(gateway, root)
     assert requester is not None
-    user = await iam.create_below(gateway, requester, "worker", "/")
+    user = await iam.create_iam_user(gateway, requester, "worker", "/")
     made = await iam.add_access_key(gateway, user)
     known = replace(
         ALICE, access_key_id=made.access_key_id, secret_access_key=made.secret_access_key

@@ -33,12 +33,12 @@ from typing import TYPE_CHECKING, Final
 from rucket import removal
 from rucket.model.errors import CorruptionError
 from rucket.model.names import BlobId
-from rucket.store.blobs.blob_ids import PackedBirth, birth_of, packed_blob_id
+from rucket.store.blobs.blob_ids import PackedOrigin, birth_of, packed_blob_id
 from rucket.store.blobs.packed.moved_map_format import Place
 from rucket.store.blobs.packed.segment_contents import SegmentContents, SegmentSurvey
 from rucket.store.blobs.packed.segment_format import decode_segment_header, encode_record_header
 from rucket.store.blobs.packed.segment_walk import read_record_header
-from rucket.store.blobs.passes import Passes
+from rucket.store.blobs.passes import PassRunner
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator, Mapping
@@ -111,7 +111,7 @@ class Compactor:
         self._damaged_maps: set[bytes] = set()
         self._map_ids: set[bytes] = set()
         self._last_checked_map = b""
-        self._passes = Passes(self._pass)
+        self._passes = PassRunner(self._pass)
 
     def step(self) -> int:
         """Performs a bounded amount of work.
@@ -249,7 +249,7 @@ class Compactor:
         for segment_id in sorted({*lost, *self._damaged_maps}):
             found = lost.get(segment_id, {})
             births = (birth_of(blob_id) for blob_id in self._named_blobs(segment_id))
-            named = {birth.offset_bytes for birth in births if isinstance(birth, PackedBirth)}
+            named = {birth.offset_bytes for birth in births if isinstance(birth, PackedOrigin)}
             # Unreferenced records are mapped too, and may turn out to be orphans. Such a record is
             # either a blob whose command is still in flight, or a copy that a crash left unmapped
             # before its blob was deleted.

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import CorruptionError
 from rucket.store.blobs.packed.moved_map_format import decode_moved_map, encode_moved_map
-from rucket.store.small_documents import read_small_file, write_anew
+from rucket.store.small_documents import read_small_file, rewrite_file
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -89,7 +89,7 @@ class MovedMaps:
             path = self._directory.moved_map_path(segment_id)
             if places:
                 self._are_durable = False
-                write_anew(self._disk, path + _ASIDE, encode_moved_map(segment_id, places))
+                rewrite_file(self._disk, path + _ASIDE, encode_moved_map(segment_id, places))
                 self._disk.rename(path + _ASIDE, path)
                 self._keep(segment_id, dict(places))
                 continue

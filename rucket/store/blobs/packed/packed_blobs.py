@@ -26,7 +26,7 @@ from rucket.store.blobs.blob_ids import (
     RECORD_ALIGNMENT_BYTES,
     SEGMENT_ID_SIZE_BYTES,
     BlobKind,
-    PackedBirth,
+    PackedOrigin,
     birth_of,
     packed_blob_id,
 )
@@ -50,7 +50,7 @@ from rucket.store.blobs.packed.segment_writer import (
     SegmentWriter,
     WriterPorts,
 )
-from rucket.store.blobs.verified_blocks import BlockChecks, block_checks
+from rucket.store.blobs.verified_blocks import BlockChecksums, block_checks
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -58,7 +58,7 @@ if TYPE_CHECKING:
     from rucket.model.names import BlobId
     from rucket.ports.clock import Clock
     from rucket.ports.disk import Buffer
-    from rucket.store.blobs.late_sync import LateSync
+    from rucket.store.blobs.late_sync import DeferredSync
     from rucket.store.blobs.packed.segment_files import SharedSegment
     from rucket.store.blobs.packed.segment_writer import Reservation
 
@@ -89,7 +89,7 @@ class PackedBlobs:
         root: str,
         device_number: int,
         segment_size_bytes: int = SEGMENT_SIZE_BYTES_DEFAULT,
-        late: LateSync | None = None,
+        late: DeferredSync | None = None,
     ) -> None:
         self.disk = ports.disk
         self.directory = PackedDirectory(ports.disk, root)
@@ -153,7 +153,7 @@ class PackedBlobs:
         buffers: list[Buffer] = []
         offset_bytes = place.offset_bytes
         for body, size_bytes in zip(bodies, sizes, strict=True):
-            blob_id = packed_blob_id(PackedBirth(self.device_number, segment_id, offset_bytes))
+            blob_id = packed_blob_id(PackedOrigin(self.device_number, segment_id, offset_bytes))
             checks = block_checks(body, BLOCK_SIZE_BYTES)
             header = encode_record_header(
                 RecordHeader(blob_id, len(body), BLOCK_SIZE_BYTES, written_ms, checks),
@@ -358,12 +358,12 @@ class PackedBlobs:
         return None if found is None or found.is_deleted else found.header
 
     def _id_of(self, segment_id: bytes, offset_bytes: int) -> BlobId:
-        return packed_blob_id(PackedBirth(self.device_number, segment_id, offset_bytes))
+        return packed_blob_id(PackedOrigin(self.device_number, segment_id, offset_bytes))
 
 
 def _birth_place(blob_id: BlobId) -> Place:
     birth = birth_of(blob_id)
-    assert isinstance(birth, PackedBirth)
+    assert isinstance(birth, PackedOrigin)
     return Place(birth.device_number, birth.segment_id, birth.offset_bytes)
 
 
@@ -376,14 +376,14 @@ class PackedBlobWriter(BlobWriter):
         clock: Clock,
         device_number: int,
         size_bytes: int,
-        late: LateSync | None = None,
+        late: DeferredSync | None = None,
     ) -> None:
         self._late = late
         self._segments = segments
         self._clock = clock
         self._device_number = device_number
         self._size_bytes = size_bytes
-        self._checks = BlockChecks(BLOCK_SIZE_BYTES)
+        self._checks = BlockChecksums(BLOCK_SIZE_BYTES)
         self._place: Reservation | None = None
         self._has_header = self._is_finished = False
 
@@ -461,5 +461,5 @@ class PackedBlobWriter(BlobWriter):
 
     def _id_at(self, place: Reservation) -> BlobId:
         return packed_blob_id(
-            PackedBirth(self._device_number, place.segment_id, place.offset_bytes)
+            PackedOrigin(self._device_number, place.segment_id, place.offset_bytes)
         )

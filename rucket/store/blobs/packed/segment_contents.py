@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from rucket.model.names import BlobId
-from rucket.store.blobs.blob_ids import PackedBirth, birth_of
+from rucket.store.blobs.blob_ids import PackedOrigin, birth_of
 from rucket.store.blobs.packed.moved_map_format import Place
 from rucket.store.blobs.packed.segment_walk import walk_segment
 from rucket.store.blobs.verified_blocks import VerifiedBlocks
@@ -38,7 +38,7 @@ class KnownRecord:
     """A record with a readable header."""
 
     place: Place
-    birth: PackedBirth
+    birth: PackedOrigin
     header: RecordHeader
 
     def blocks(self, file: File, path: str) -> VerifiedBlocks:
@@ -73,8 +73,8 @@ class SegmentContents:
     size_bytes: int
     live: list[KnownRecord] = field(default_factory=list)
     lost: list[KnownRecord] = field(default_factory=list)
-    dead_arrivals: list[PackedBirth] = field(default_factory=list)
-    deleted_and_moved: list[PackedBirth] = field(default_factory=list)
+    dead_arrivals: list[PackedOrigin] = field(default_factory=list)
+    deleted_and_moved: list[PackedOrigin] = field(default_factory=list)
     deleted: set[int] = field(default_factory=set)
     arrival_count: int = 0
     buried_count: int = 0
@@ -106,7 +106,7 @@ class SegmentContents:
         }
         for blob_id in named_blobs:
             birth = birth_of(blob_id)
-            if not isinstance(birth, PackedBirth):
+            if not isinstance(birth, PackedOrigin):
                 continue  # The ID only resembles a packed ID.
             at = birth.offset_bytes
             is_known = at in there or at in self.deleted or at in moved
@@ -155,7 +155,7 @@ class SegmentSurvey:
         own_map: Mapping[int, Place],
     ) -> None:
         birth = birth_of(header.blob_id)
-        if not isinstance(birth, PackedBirth):
+        if not isinstance(birth, PackedOrigin):
             contents.damages.append(
                 f"the record at {place.offset_bytes} has an ID that belongs elsewhere"
             )

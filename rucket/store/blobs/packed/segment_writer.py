@@ -75,7 +75,7 @@ class OpenSegment:
         self.writer_count = 0
         self.is_given_up = False
 
-    def has_room(self, size_bytes: int) -> bool:
+    def has_free_space(self, size_bytes: int) -> bool:
         """Returns whether the segment can take a record of the given size."""
         return not self.group.has_failed and self.end + size_bytes <= self.size_bytes
 
@@ -157,7 +157,7 @@ class SegmentWriter:
         """
         with self._lock:
             segment = self._open
-            if segment is None or not segment.has_room(size_bytes):
+            if segment is None or not segment.has_free_space(size_bytes):
                 segment = self._next(size_bytes)
             offset_bytes = segment.end
             segment.end += -(-size_bytes // RECORD_ALIGNMENT_BYTES) * RECORD_ALIGNMENT_BYTES
@@ -191,7 +191,7 @@ class SegmentWriter:
         self._give_up(self._open)
         self._open = None
         spare, self._spare = self._spare, None
-        if spare is not None and not spare.has_room(size_bytes):
+        if spare is not None and not spare.has_free_space(size_bytes):
             self._give_up(spare)
             spare = None
         self._open = spare or self._make(size_bytes)

@@ -20,9 +20,9 @@ from rucket.wire.s3.protocol.operation import S3Response
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from rucket.ports.regions import ForwardedAnswer
+    from rucket.ports.regions import ForwardedResponse
     from rucket.ports.tasks import Tasks
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.wire.s3.exchange import Exchange
     from rucket.wire.s3.protocol.operation import S3Request
 
@@ -55,7 +55,9 @@ def unreachable(region: str) -> ServiceUnavailable:
     )
 
 
-async def forward(exchange: Exchange, gateway: Gateway, region: str, body: bytes) -> S3Response:
+async def forward(
+    exchange: Exchange, gateway: ServiceContext, region: str, body: bytes
+) -> S3Response:
     """Forward a request with a buffered body. The body of the response is streamed.
 
     Raises:
@@ -69,7 +71,7 @@ async def forward(exchange: Exchange, gateway: Gateway, region: str, body: bytes
     return _response(tasks, answer)
 
 
-async def forward_stream(exchange: Exchange, gateway: Gateway, region: str) -> S3Response:
+async def forward_stream(exchange: Exchange, gateway: ServiceContext, region: str) -> S3Response:
     """Forward a request and stream its body, which is read only if the region accepts the headers.
 
     Raises:
@@ -110,7 +112,7 @@ async def buffer_response(response: S3Response) -> S3Response:
     return S3Response(response.status, headers, bytes(body))
 
 
-def _pool(gateway: Gateway, region: str) -> Tasks:
+def _pool(gateway: ServiceContext, region: str) -> Tasks:
     coordinator = coordinator_of(gateway)
     return gateway.tasks if coordinator is None else coordinator.keys.peers[region].requests
 
@@ -128,7 +130,7 @@ def _copy(exchange: Exchange, body: bytes) -> ForwardedRequest:
     )
 
 
-def _response(tasks: Tasks, answer: ForwardedAnswer) -> S3Response:
+def _response(tasks: Tasks, answer: ForwardedResponse) -> S3Response:
     headers = [pair for pair in answer.headers if not pair[0].lower().startswith(_CORS_HEADERS)]
     return S3Response(answer.status, headers, _ForwardedBody(tasks, answer))
 
@@ -136,7 +138,7 @@ def _response(tasks: Tasks, answer: ForwardedAnswer) -> S3Response:
 class _ForwardedBody:
     """The body of a forwarded response. Unlike a generator, it can be closed before it is read."""
 
-    def __init__(self, tasks: Tasks, answer: ForwardedAnswer) -> None:
+    def __init__(self, tasks: Tasks, answer: ForwardedResponse) -> None:
         self._tasks = tasks
         self._answer = answer
 

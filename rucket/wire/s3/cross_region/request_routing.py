@@ -43,9 +43,9 @@ from rucket.wire.s3.cross_region.forwarding import (
 )
 from rucket.wire.s3.cross_region.upload_routing import (
     UPLOAD_OPERATIONS,
-    answer_from_upload_region,
     copy_source_of,
     regions_of_upload,
+    respond_from_upload_region,
 )
 from rucket.wire.s3.objects.object_request import requested_version
 from rucket.wire.s3.protocol.copy_source import parse_copy_source
@@ -53,7 +53,7 @@ from rucket.wire.xml.reader import DELETE_SIZE_BYTES_MAX, read_delete
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.wire.s3.exchange import Exchange
     from rucket.wire.s3.protocol.operation import Route, S3Request, S3Response
 
@@ -68,14 +68,14 @@ _CHANGES: Final = frozenset(
 )
 
 
-async def answer_near_or_far(
-    exchange: Exchange, request: S3Request, gateway: Gateway, route: Route
+async def execute_in_responsible_region(
+    exchange: Exchange, request: S3Request, gateway: ServiceContext, route: Route
 ) -> S3Response:
     """Execute an operation in the responsible region, which is usually this region."""
     may_forward = not exchange.scope.get(IS_FORWARDED)
     if may_forward and route.name in UPLOAD_OPERATIONS:
         if regions := regions_of_upload(request, gateway, route):
-            return await answer_from_upload_region(exchange, request, gateway, route, regions)
+            return await respond_from_upload_region(exchange, request, gateway, route, regions)
     elif (may_forward and route.name in _READS) or route.name in _DELETES:
         bucket = _find_bucket(gateway, request.bucket or "")
         if bucket is not None and route.name in _READS:
@@ -94,7 +94,7 @@ async def answer_near_or_far(
     return await route.run(request, gateway)
 
 
-def _find_bucket(gateway: Gateway, name: str) -> BucketInfo | None:
+def _find_bucket(gateway: ServiceContext, name: str) -> BucketInfo | None:
     return gateway.index.read(lambda snapshot: find_bucket(snapshot, name))
 
 
@@ -116,7 +116,11 @@ def _needed_object(request: S3Request, route: Route) -> tuple[str, ObjectRef] | 
 
 
 async def _read(
-    exchange: Exchange, request: S3Request, gateway: Gateway, route: Route, bucket: BucketInfo
+    exchange: Exchange,
+    request: S3Request,
+    gateway: ServiceContext,
+    route: Route,
+    bucket: BucketInfo,
 ) -> S3Response:
     home, reads = home_of(gateway.settings, bucket), placement_of(bucket).reads
     if reads == "Nearest" or (reads == "HomeRegion" and home == gateway.settings.region):
@@ -144,7 +148,7 @@ async def _read(
 
 
 async def _read_elsewhere(
-    exchange: Exchange, request: S3Request, gateway: Gateway, regions: list[str]
+    exchange: Exchange, request: S3Request, gateway: ServiceContext, regions: list[str]
 ) -> S3Response | None:
     """Return the response of the first reachable region that has the object, or None."""
     body = await buffer_body(exchange, request)
@@ -160,7 +164,7 @@ async def _read_elsewhere(
 
 
 def _is_deleted_by_home(
-    request: S3Request, gateway: Gateway, route: Route, bucket: BucketInfo
+    request: S3Request, gateway: ServiceContext, route: Route, bucket: BucketInfo
 ) -> bool:
     """Return whether another region must execute a delete. Only the home knows every lock."""
     removes_versions = route.name == "DeleteObjects" or "versionId" in request.query
@@ -169,7 +173,11 @@ def _is_deleted_by_home(
 
 
 async def _delete_at_home(
-    exchange: Exchange, request: S3Request, gateway: Gateway, route: Route, bucket: BucketInfo
+    exchange: Exchange,
+    request: S3Request,
+    gateway: ServiceContext,
+    route: Route,
+    bucket: BucketInfo,
 ) -> S3Response:
     home = home_of(gateway.settings, bucket)
     body = await buffer_body(exchange, request, DELETE_SIZE_BYTES_MAX)
@@ -200,7 +208,9 @@ def _listed_objects(document: bytes) -> list[ObjectRef]:
     return refs
 
 
-async def _pull(gateway: Gateway, home: str, bucket: BucketInfo, refs: list[ObjectRef]) -> None:
+async def _pull(
+    gateway: ServiceContext, home: str, bucket: BucketInfo, refs: list[ObjectRef]
+) -> None:
     coordinator = coordinator_of(gateway)
     if coordinator is None:
         return

@@ -36,7 +36,7 @@ from rucket.wire.s3.protocol.copy_source import parse_copy_source
 from rucket.wire.xml.reader import COMPLETE_SIZE_BYTES_MAX
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.wire.s3.exchange import Exchange
     from rucket.wire.s3.protocol.operation import Route, S3Request, S3Response
 
@@ -51,7 +51,7 @@ _UNKNOWN_THERE: Final = frozenset({HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND})
 _KEEPALIVE: Final = re.compile(rb"\A(<\?xml[^>]*>\n?) +")
 
 
-def regions_of_upload(request: S3Request, gateway: Gateway, route: Route) -> list[str]:
+def regions_of_upload(request: S3Request, gateway: ServiceContext, route: Route) -> list[str]:
     """Return the other regions that may have the upload. Empty if this region must respond."""
     try:
         upload_id = parse_upload_id(request.query.single("uploadId") or "")
@@ -83,8 +83,12 @@ def copy_source_of(request: S3Request) -> tuple[str, ObjectRef] | None:
     return None
 
 
-async def answer_from_upload_region(
-    exchange: Exchange, request: S3Request, gateway: Gateway, route: Route, regions: list[str]
+async def respond_from_upload_region(
+    exchange: Exchange,
+    request: S3Request,
+    gateway: ServiceContext,
+    route: Route,
+    regions: list[str],
 ) -> S3Response:
     """Return the response of the first of `regions` that has the upload.
 
@@ -119,7 +123,7 @@ async def answer_from_upload_region(
 async def _ask(
     exchange: Exchange,
     request: S3Request,
-    gateway: Gateway,
+    gateway: ServiceContext,
     route: Route,
     region: str,
     body: bytes | None,
@@ -146,7 +150,9 @@ async def _ask(
     return response
 
 
-async def _push_if_needed(gateway: Gateway, region: str, bucket_name: str, ref: ObjectRef) -> None:
+async def _push_if_needed(
+    gateway: ServiceContext, region: str, bucket_name: str, ref: ObjectRef
+) -> None:
     with gateway.index.snapshot() as snapshot:
         bucket = find_bucket(snapshot, bucket_name)
         is_needed = bucket is not None and may_lack_changes(snapshot, region, bucket, ref)

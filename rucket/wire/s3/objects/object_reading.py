@@ -35,7 +35,7 @@ from rucket.wire.s3.protocol.user_metadata import PREFIX
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, Checksum, ObjectMetadata
-    from rucket.service.gateway import Gateway, ServiceSettings
+    from rucket.service.gateway import ServiceContext, ServiceSettings
     from rucket.service.s3.objects import StoredObject
     from rucket.wire.s3.protocol.operation import S3Request
 
@@ -55,7 +55,7 @@ class ObjectSelection:
         InvalidRequest, InvalidArgument: the request is inconsistent.
     """
 
-    def __init__(self, request: S3Request, gateway: Gateway) -> None:
+    def __init__(self, request: S3Request, gateway: ServiceContext) -> None:
         headers, query = request.headers, request.query
         self._request = request
         self._gateway = gateway
@@ -208,7 +208,7 @@ def _lock_headers(metadata: ObjectMetadata) -> Headers:
     return headers
 
 
-def select_object(request: S3Request, gateway: Gateway, action: str) -> ObjectSelection:
+def select_object(request: S3Request, gateway: ServiceContext, action: str) -> ObjectSelection:
     """Parses the selection of a request. Authorization errors take precedence over parse errors.
 
     Raises:

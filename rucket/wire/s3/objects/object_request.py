@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata, VersionName
     from rucket.ports.index import Snapshot
     from rucket.service.authorization.decision import Access
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
 
 OBJECT_DOCUMENT_SIZE_BYTES_MAX = 128 * 1024
@@ -95,7 +95,7 @@ def bucket_in(snapshot: Snapshot, request: S3Request, action: str) -> BucketInfo
     return authorized_bucket(snapshot, access_of(request, action), request.bucket)
 
 
-def bucket_of(gateway: Gateway, request: S3Request, action: str) -> BucketInfo:
+def bucket_of(gateway: ServiceContext, request: S3Request, action: str) -> BucketInfo:
     """Like `bucket_in`, but opens its own snapshot."""
     return gateway.index.read(lambda snapshot: bucket_in(snapshot, request, action))
 
@@ -122,7 +122,9 @@ def key_of(request: S3Request) -> str:
     return request.key
 
 
-def describe_object(request: S3Request, gateway: Gateway, bucket: BucketInfo) -> ObjectDescription:
+def describe_object(
+    request: S3Request, gateway: ServiceContext, bucket: BucketInfo
+) -> ObjectDescription:
     """Extracts the attributes of a new object. The requester must already be allowed to create it.
 
     Raises:
@@ -143,7 +145,7 @@ def describe_object(request: S3Request, gateway: Gateway, bucket: BucketInfo) ->
         acl=acl_of_headers(headers, gateway),
         retention=_requested_retention(headers, gateway),
         legal_hold=_requested_legal_hold(headers),
-        is_replica=brings_replica(headers),
+        is_replica=is_replica_request(headers),
         original=_original(headers),
     )
 
@@ -190,7 +192,7 @@ def authorize_copied_tags(request: S3Request, bucket: BucketInfo, tags: Mapping[
         _authorize_describing(told, bucket, _TAGGING_ACTION)
 
 
-def brings_replica(headers: Mapping[str, str]) -> bool:
+def is_replica_request(headers: Mapping[str, str]) -> bool:
     """Whether the request delivers a replica from another server, which is not replicated
     further.
     """
@@ -204,7 +206,7 @@ def is_replicated(request: S3Request, bucket: BucketInfo, action: str) -> bool:
     Raises:
         AccessDenied: the requester may not send replicas.
     """
-    if not brings_replica(request.headers):
+    if not is_replica_request(request.headers):
         return True
     authorize(access_of(request, action), bucket)
     return False
@@ -237,7 +239,7 @@ def requested_tags(headers: Mapping[str, str]) -> dict[str, str]:
     return check_tags([Tag(key=key, value=value) for key, value in pairs], OBJECT_TAGS_MAX)
 
 
-def _requested_retention(headers: Mapping[str, str], gateway: Gateway) -> Retention | None:
+def _requested_retention(headers: Mapping[str, str], gateway: ServiceContext) -> Retention | None:
     mode, until = headers.get(LOCK_MODE), headers.get(LOCK_UNTIL)
     if mode is None and until is None:
         return None
@@ -271,7 +273,7 @@ def _requested_legal_hold(headers: Mapping[str, str]) -> bool | None:
     return status == "ON"
 
 
-def requested_storage_class(headers: Mapping[str, str], gateway: Gateway) -> str | None:
+def requested_storage_class(headers: Mapping[str, str], gateway: ServiceContext) -> str | None:
     """Returns the requested storage class, or None if the request has none.
 
     Raises:
@@ -329,7 +331,7 @@ def reading_access(request: S3Request, action: str) -> Access:
 
 
 def accessible_version(
-    request: S3Request, gateway: Gateway, access: Access
+    request: S3Request, gateway: ServiceContext, access: Access
 ) -> tuple[ObjectMetadata, BucketInfo]:
     """Returns the metadata of the requested version, and its bucket.
 

@@ -20,12 +20,12 @@ from rucket.state.object_versions import name_of
 from rucket.state.rows import find_object
 from rucket.wire.http.percent_encoding import uri_encode
 from rucket.wire.http.timestamps import format_http_date
-from rucket.wire.s3.objects.object_request import ORIGINAL, REPLICATION_STATUS, brings_replica
+from rucket.wire.s3.objects.object_request import ORIGINAL, REPLICATION_STATUS, is_replica_request
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
 
 Headers = list[tuple[str, str]]
@@ -34,7 +34,7 @@ Headers = list[tuple[str, str]]
 def pending_action_headers(
     snapshot: Snapshot,
     request: S3Request,
-    gateway: Gateway,
+    gateway: ServiceContext,
     bucket: BucketInfo,
     metadata: ObjectMetadata,
 ) -> Headers:
@@ -49,7 +49,7 @@ def pending_action_headers(
     if status is not None:
         headers.append((REPLICATION_STATUS, status))
     origin = metadata.replication_status
-    if origin.state == REPLICA and not origin.hlc and brings_replica(request.headers):
+    if origin.state == REPLICA and not origin.hlc and is_replica_request(request.headers):
         headers += [(ORIGINAL, original) for original in origin.regions]
     if metadata.restoration is not None:
         headers += _restore_headers(gateway, metadata)
@@ -57,7 +57,11 @@ def pending_action_headers(
 
 
 def _replication_status(
-    snapshot: Snapshot, gateway: Gateway, bucket: BucketInfo, key: str, metadata: ObjectMetadata
+    snapshot: Snapshot,
+    gateway: ServiceContext,
+    bucket: BucketInfo,
+    key: str,
+    metadata: ObjectMetadata,
 ) -> str | None:
     """Returns the worst replication status across all target buckets and regions."""
     settings, found = gateway.settings, set()
@@ -96,7 +100,7 @@ def abort_headers(bucket: BucketInfo, key: str, initiated_ms: int) -> Headers:
     ]
 
 
-def _restore_headers(gateway: Gateway, metadata: ObjectMetadata) -> Headers:
+def _restore_headers(gateway: ServiceContext, metadata: ObjectMetadata) -> Headers:
     """Returns the header that shows an archived object's restore progress or expiry."""
     now_ms = gateway.clock.wall_ms()
     found = restoration_at(metadata, now_ms)

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 _POLICY = "policy"
 _SIGNATURE_FIELDS = frozenset(
@@ -48,7 +48,7 @@ _BEYOND_JSON = {"$": "$", "v": r"\u000b"}
 """The escape sequences that S3 accepts in POST policies in addition to JSON's."""
 
 
-def authenticate_form(gateway: Gateway, fields: Mapping[str, str]) -> Requester:
+def authenticate_form(gateway: ServiceContext, fields: Mapping[str, str]) -> Requester:
     """Returns the requester who signed a form's policy. A form without a policy is anonymous.
 
     Raises:

@@ -30,18 +30,18 @@ from rucket.wire.s3.protocol.body import read_small
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.service.s3.new_objects import RequestedAcl
 
 
-async def get_bucket_acl(request: S3Request, gateway: Gateway) -> S3Response:
+async def get_bucket_acl(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Returns the ACL of a bucket."""
     bucket = bucket_of(gateway, request, "s3:GetBucketAcl")
     acl = stored_acl(bucket.configurations.get(ACL), bucket.owner_id)
     return xml_response(write_acl(gateway, bucket.owner_id, acl))
 
 
-async def put_bucket_acl(request: S3Request, gateway: Gateway) -> S3Response:
+async def put_bucket_acl(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Replaces the ACL of a bucket."""
     bucket = bucket_of(gateway, request, "s3:PutBucketAcl")
     requested = await _requested(request, gateway, bucket.owner_id)
@@ -50,7 +50,7 @@ async def put_bucket_acl(request: S3Request, gateway: Gateway) -> S3Response:
     return S3Response()
 
 
-async def get_object_acl(request: S3Request, gateway: Gateway) -> S3Response:
+async def get_object_acl(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Returns the ACL of an object version."""
     access = reading_access(request, "s3:GetObjectAcl")
     metadata, _ = accessible_version(request, gateway, access)
@@ -58,7 +58,7 @@ async def get_object_acl(request: S3Request, gateway: Gateway) -> S3Response:
     return xml_response(write_acl(gateway, metadata.owner_id, acl))
 
 
-async def put_object_acl(request: S3Request, gateway: Gateway) -> S3Response:
+async def put_object_acl(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Replaces the ACL of a version of an object."""
     access = reading_access(request, "s3:PutObjectAcl")
     metadata, bucket = accessible_version(request, gateway, access)
@@ -70,7 +70,7 @@ async def put_object_acl(request: S3Request, gateway: Gateway) -> S3Response:
     return S3Response()
 
 
-async def _requested(request: S3Request, gateway: Gateway, owner_id: str) -> RequestedAcl:
+async def _requested(request: S3Request, gateway: ServiceContext, owner_id: str) -> RequestedAcl:
     """Parses the ACL from either the headers or the body. A request must use exactly one of
     them.
     """

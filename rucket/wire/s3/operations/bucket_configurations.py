@@ -33,12 +33,12 @@ from rucket.wire.xml.writer import document
 if TYPE_CHECKING:
     from rucket.model.errors import S3Error
     from rucket.model.records import BucketInfo
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.wire.xml.reader import Element
 
 T = TypeVar("T", bound=Configuration)
 
-Check = Callable[[T, "BucketInfo", "Gateway"], Configuration]
+Check = Callable[[T, "BucketInfo", "ServiceContext"], Configuration]
 """Validates a client's configuration and returns its stored form. Raises S3Error if it is
 invalid.
 """
@@ -71,7 +71,7 @@ class BucketDocument(Generic[T]):
     stored_kind: type[Configuration] | None = None
     put_status: int = 200
 
-    async def get(self, request: S3Request, gateway: Gateway) -> S3Response:
+    async def get(self, request: S3Request, gateway: ServiceContext) -> S3Response:
         """Returns the bucket's configuration."""
         bucket = bucket_of(gateway, request, f"s3:Get{self.action}")
         kind = self.stored_kind or self.kind
@@ -82,7 +82,7 @@ class BucketDocument(Generic[T]):
             found = kind()
         return xml_response(write_configuration(found, self.root))
 
-    async def put(self, request: S3Request, gateway: Gateway) -> S3Response:
+    async def put(self, request: S3Request, gateway: ServiceContext) -> S3Response:
         """Sets the bucket's configuration. For some kinds an empty document removes it, because S3
         has no DELETE for them.
         """
@@ -112,12 +112,12 @@ class FixedDocument:
     is_the_case: Callable[[Element], bool] = lambda _: False
     content: str = ""
 
-    async def get(self, request: S3Request, gateway: Gateway) -> S3Response:
+    async def get(self, request: S3Request, gateway: ServiceContext) -> S3Response:
         """Returns the fixed configuration."""
         bucket_of(gateway, request, f"s3:Get{self.action}")
         return xml_response(document(self.root, self.content))
 
-    async def put(self, request: S3Request, gateway: Gateway) -> S3Response:
+    async def put(self, request: S3Request, gateway: ServiceContext) -> S3Response:
         """Accepts only a document that matches the fixed configuration."""
         bucket_of(gateway, request, f"s3:Put{self.action}")
         body = await read_small(request.body, CONFIGURATION_SIZE_BYTES_MAX)
@@ -133,7 +133,7 @@ def delete_configuration(action: str, name: str) -> Operation:
     succeeds.
     """
 
-    async def operation(request: S3Request, gateway: Gateway) -> S3Response:
+    async def operation(request: S3Request, gateway: ServiceContext) -> S3Response:
         bucket = bucket_of(gateway, request, action)
         if name in bucket.configurations:
             await buckets.put_configuration(gateway, bucket, name, None)
@@ -145,7 +145,7 @@ def delete_configuration(action: str, name: str) -> Operation:
 def absent_configuration(action: str, absence: type[S3Error]) -> Operation:
     """Builds an operation that always reports a missing configuration, for unsupported kinds."""
 
-    async def operation(request: S3Request, gateway: Gateway) -> S3Response:
+    async def operation(request: S3Request, gateway: ServiceContext) -> S3Response:
         raise absence(BucketName=bucket_of(gateway, request, action).name)
 
     return operation

@@ -22,10 +22,10 @@ from rucket.wire.xml.reader import (
 from rucket.wire.xml.writer import write_server_side_encryption_configuration
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 
-async def get_bucket_encryption(request: S3Request, gateway: Gateway) -> S3Response:
+async def get_bucket_encryption(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Returns the bucket's default encryption.
 
     A bucket without a configuration reports SSE-S3 if this server encrypts every object. Otherwise
@@ -40,7 +40,7 @@ async def get_bucket_encryption(request: S3Request, gateway: Gateway) -> S3Respo
     return xml_response(document)
 
 
-async def put_bucket_encryption(request: S3Request, gateway: Gateway) -> S3Response:
+async def put_bucket_encryption(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Sets the default encryption for new objects in the bucket."""
     bucket = bucket_of(gateway, request, "s3:PutEncryptionConfiguration")
     configuration = read_server_side_encryption_configuration(

@@ -28,14 +28,14 @@ from rucket.wire.xml.configurations import (
 )
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 _ROOT = "LifecycleConfiguration"
 _MINIMUM_SIZE = "x-amz-transition-default-minimum-object-size"
 _USUAL_MINIMUM_SIZE = "all_storage_classes_128K"
 
 
-async def get_bucket_lifecycle(request: S3Request, gateway: Gateway) -> S3Response:
+async def get_bucket_lifecycle(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Returns the lifecycle rules of a bucket."""
     bucket = bucket_of(gateway, request, "s3:GetLifecycleConfiguration")
     found = find_configuration(bucket, LIFECYCLE, StoredLifecycle)
@@ -45,7 +45,7 @@ async def get_bucket_lifecycle(request: S3Request, gateway: Gateway) -> S3Respon
     return xml_response(document, _minimum_size(found))
 
 
-async def put_bucket_lifecycle(request: S3Request, gateway: Gateway) -> S3Response:
+async def put_bucket_lifecycle(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Replaces the lifecycle rules of a bucket. By default, small objects are not transitioned.
 
     The minimum size setting is stored because Terraform and Pulumi wait until they can read it

@@ -25,12 +25,12 @@ from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_respons
 from rucket.wire.xml.writer import boolean_element, document
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 _NO_CONTENT = 204
 
 
-async def get_bucket_policy(request: S3Request, gateway: Gateway) -> S3Response:
+async def get_bucket_policy(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Returns the policy exactly as it was uploaded."""
     document = bucket_of(gateway, request, "s3:GetBucketPolicy").configurations.get(POLICY)
     if document is None:
@@ -38,7 +38,7 @@ async def get_bucket_policy(request: S3Request, gateway: Gateway) -> S3Response:
     return S3Response(headers=[("content-type", "application/json")], body=document)
 
 
-async def put_bucket_policy(request: S3Request, gateway: Gateway) -> S3Response:
+async def put_bucket_policy(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Replaces the policy. The new policy applies from the next request."""
     bucket = bucket_of(gateway, request, "s3:PutBucketPolicy")
     document = await read_small(request.body, POLICY_SIZE_BYTES_MAX + 1)
@@ -50,7 +50,7 @@ async def put_bucket_policy(request: S3Request, gateway: Gateway) -> S3Response:
     return S3Response(_NO_CONTENT)
 
 
-async def get_bucket_policy_status(request: S3Request, gateway: Gateway) -> S3Response:
+async def get_bucket_policy_status(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Reports whether the bucket's policy makes it public."""
     found = bucket_of(gateway, request, "s3:GetBucketPolicyStatus").configurations.get(POLICY)
     if found is None:

@@ -8,7 +8,7 @@ from rucket.model.configurations import find_configuration
 from rucket.model.errors import ReplicationConfigurationNotFoundError
 from rucket.model.replication import REPLICATION, ReplicationConfiguration, StoredReplication
 from rucket.service.authorization.decision import authorize_account
-from rucket.service.authorization.policy_conditions import KnownBesides
+from rucket.service.authorization.policy_conditions import ExtendedContext
 from rucket.service.bucket_replication.configuring import put_rules
 from rucket.wire.s3.objects.object_request import bucket_of
 from rucket.wire.s3.protocol.body import read_small
@@ -22,12 +22,12 @@ from rucket.wire.xml.configurations import (
 )
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 _ROOT = "ReplicationConfiguration"
 
 
-async def get_bucket_replication(request: S3Request, gateway: Gateway) -> S3Response:
+async def get_bucket_replication(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Returns the replication rules of a bucket."""
     bucket = bucket_of(gateway, request, "s3:GetReplicationConfiguration")
     found = find_configuration(bucket, REPLICATION, StoredReplication)
@@ -36,14 +36,14 @@ async def get_bucket_replication(request: S3Request, gateway: Gateway) -> S3Resp
     return xml_response(write_configuration(found.configuration, _ROOT))
 
 
-async def put_bucket_replication(request: S3Request, gateway: Gateway) -> S3Response:
+async def put_bucket_replication(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Replaces the replication rules of a bucket."""
     bucket = bucket_of(gateway, request, "s3:PutReplicationConfiguration")
     document = await read_small(request.body, CONFIGURATION_SIZE_BYTES_MAX)
     wanted = read_configuration(document, _ROOT, ReplicationConfiguration)
     if request.requester.identity is not None:
         # Replication acts with the account's permissions, regardless of which user configured it.
-        known = KnownBesides(
+        known = ExtendedContext(
             access_of(request, "s3:PutReplicationConfiguration").known,
             "iam:passedtoservice",
             "s3.amazonaws.com",

@@ -25,7 +25,7 @@ from rucket.wire.xml.configurations import (
 )
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 _ROOT = "VersioningConfiguration"
 
@@ -35,7 +35,7 @@ class _VersioningConfiguration(Configuration, frozen=True):
     status: Literal["Enabled", "Suspended"] | None = None
 
 
-async def get_bucket_versioning(request: S3Request, gateway: Gateway) -> S3Response:
+async def get_bucket_versioning(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Returns the versioning state, which is empty if versioning was never enabled."""
     bucket = bucket_of(gateway, request, "s3:GetBucketVersioning")
     configuration = msgspec.convert(
@@ -44,7 +44,7 @@ async def get_bucket_versioning(request: S3Request, gateway: Gateway) -> S3Respo
     return xml_response(write_configuration(configuration, _ROOT))
 
 
-async def put_bucket_versioning(request: S3Request, gateway: Gateway) -> S3Response:
+async def put_bucket_versioning(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Enables or suspends versioning."""
     bucket = bucket_of(gateway, request, "s3:PutBucketVersioning")
     document = await read_small(request.body, CONFIGURATION_SIZE_BYTES_MAX)

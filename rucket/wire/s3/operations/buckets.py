@@ -25,14 +25,14 @@ from rucket.wire.xml.reader import CREATE_BUCKET_SIZE_BYTES_MAX, read_create_buc
 from rucket.wire.xml.writer import write_list_all_my_buckets, write_location_constraint
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 _LOCK = "x-amz-bucket-object-lock-enabled"
 _OWNERSHIP = "x-amz-object-ownership"
 BUCKETS_MAX = 10_000
 
 
-async def create_bucket(request: S3Request, gateway: Gateway) -> S3Response:
+async def create_bucket(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Creates a bucket that is owned by the requester."""
     assert request.bucket is not None
     if request.requester.is_anonymous:
@@ -65,27 +65,27 @@ def _ownership(request: S3Request) -> str:
     return ownership
 
 
-async def delete_bucket(request: S3Request, gateway: Gateway) -> S3Response:
+async def delete_bucket(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Removes an empty bucket."""
     assert request.bucket is not None
     await buckets.delete_bucket(gateway, access_of(request, "s3:DeleteBucket"), request.bucket)
     return S3Response(status=204)
 
 
-async def head_bucket(request: S3Request, gateway: Gateway) -> S3Response:
+async def head_bucket(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Confirms that the bucket exists. The region header is added to every bucket response."""
     bucket = bucket_of(gateway, request, "s3:ListBucket")
     return xml_response(b"", [arn_header(bucket.name)])
 
 
-async def get_bucket_location(request: S3Request, gateway: Gateway) -> S3Response:
+async def get_bucket_location(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Returns the region in which the bucket was created."""
     bucket = bucket_of(gateway, request, "s3:GetBucketLocation")
     location = buckets.location_constraint_of(gateway, bucket)
     return xml_response(write_location_constraint(location))
 
 
-async def list_buckets(request: S3Request, gateway: Gateway) -> S3Response:
+async def list_buckets(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Lists the requester's buckets in name order.
 
     Raises:

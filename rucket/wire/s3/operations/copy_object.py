@@ -31,7 +31,7 @@ from rucket.wire.s3.protocol.server_side_encryption import (
     BUCKET_CONFIGURATION,
     encryption_headers,
     encryption_of_write,
-    says_encryption,
+    has_encryption_headers,
 )
 from rucket.wire.xml.writer import write_copy
 
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from rucket.model.records import BucketInfo, ObjectMetadata
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
 
 _METADATA_DIRECTIVE = "x-amz-metadata-directive"
@@ -49,7 +49,7 @@ _COPY = "COPY"
 _REPLACE = "REPLACE"
 
 
-async def copy_object(request: S3Request, gateway: Gateway) -> S3Response:
+async def copy_object(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Copies an object, either keeping or replacing its metadata."""
     bucket = bucket_of(gateway, request, "s3:PutObject")
     await check_contents(request, "CopyObject")
@@ -84,7 +84,7 @@ class _Plan:
     def __init__(
         self,
         request: S3Request,
-        gateway: Gateway,
+        gateway: ServiceContext,
         bucket: BucketInfo,
         source_request: CopySourceRequest,
     ) -> None:
@@ -105,7 +105,7 @@ class _Plan:
             and source.version_id is None
             and not self._replaces_metadata
             and not self._replaces_tags
-            and not says_encryption(headers)
+            and not has_encryption_headers(headers)
             and REDIRECT_LOCATION not in headers
             and "x-amz-storage-class" not in headers
             and BUCKET_CONFIGURATION not in bucket.configurations  # the default may have changed

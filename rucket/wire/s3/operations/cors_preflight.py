@@ -9,10 +9,10 @@ from rucket.wire.s3.protocol.cors import cors_headers
 from rucket.wire.s3.protocol.operation import S3Request, S3Response
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 
-async def cors_preflight(request: S3Request, gateway: Gateway) -> S3Response:
+async def cors_preflight(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Checks whether a cross-origin request is allowed. The application adds the CORS headers."""
     if "origin" not in request.headers or "access-control-request-method" not in request.headers:
         raise BadRequest(

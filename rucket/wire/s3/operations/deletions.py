@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from rucket.model.records import BucketInfo
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
 
 _NO_CONTENT = 204
@@ -47,7 +47,7 @@ _LAST_MODIFIED = "x-amz-if-match-last-modified-time"
 _KEYS_PER_SLICE = 20
 
 
-async def delete_object(request: S3Request, gateway: Gateway) -> S3Response:
+async def delete_object(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Deletes an object or a specific version, if it exists."""
     version = requested_version(request)
     action = "s3:DeleteObject" if version is None else "s3:DeleteObjectVersion"
@@ -63,7 +63,7 @@ async def delete_object(request: S3Request, gateway: Gateway) -> S3Response:
             is_replicated=is_replicated(request, bucket, "s3:ReplicateDelete"),
         )
     hides_replica = not deletion.is_replicated and version is None and bucket.versioning
-    delete = objects.hide_as_elsewhere if hides_replica else objects.delete_object
+    delete = objects.replicate_delete_marker if hides_replica else objects.delete_object
     deleted = await delete(gateway, bucket, deletion)
     headers = []
     if deleted.version_id is not None:
@@ -96,7 +96,7 @@ def _seconds(text: str) -> int:
     return moment_ms // 1000
 
 
-async def delete_objects(request: S3Request, gateway: Gateway) -> S3Response:
+async def delete_objects(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Deletes up to 1,000 objects independently. Missing objects count as deleted."""
     bucket = gateway.index.read(lambda snapshot: existing_bucket(snapshot, request.bucket or ""))
     if request.requester.is_anonymous and not bucket.configurations:

@@ -16,11 +16,11 @@ from rucket.wire.s3.protocol.server_side_encryption import encryption_of_read
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, Content, ObjectMetadata
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request, S3Response
 
 
-async def get_object(request: S3Request, gateway: Gateway) -> S3Response:
+async def get_object(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Sends an object, or a range or part of it."""
     selection = select_object(request, gateway, "s3:GetObject")
 
@@ -47,7 +47,7 @@ async def get_object(request: S3Request, gateway: Gateway) -> S3Response:
     return response
 
 
-async def head_object(request: S3Request, gateway: Gateway) -> S3Response:
+async def head_object(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Returns the same headers as GetObject, without the body."""
     selection = select_object(request, gateway, "s3:GetObject")
 

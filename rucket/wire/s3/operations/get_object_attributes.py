@@ -21,7 +21,7 @@ from rucket.wire.xml.writer import boolean_element, document
 
 if TYPE_CHECKING:
     from rucket.model.records import Checksum, ObjectMetadata
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 _HEADER: Final = "x-amz-object-attributes"
 _MAX_PARTS: Final = "x-amz-max-parts"
@@ -30,7 +30,7 @@ _PARTS_MAX: Final = 1000
 _ATTRIBUTES: Final = frozenset({"ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"})
 
 
-async def get_object_attributes(request: S3Request, gateway: Gateway) -> S3Response:
+async def get_object_attributes(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Returns the requested attributes of an object version, without its data."""
     wanted = {name.strip() for name in request.headers.get(_HEADER, "").split(",")} - {""}
     if not wanted:

@@ -22,10 +22,10 @@ from rucket.wire.xml.writer import write_list_versions
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, VersionName
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 
-async def list_object_versions(request: S3Request, gateway: Gateway) -> S3Response:
+async def list_object_versions(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Returns a page of the versions and delete markers in a bucket."""
     bucket = bucket_of(gateway, request, "s3:ListBucketVersions")
     parameters = request.query
@@ -64,7 +64,7 @@ async def list_object_versions(request: S3Request, gateway: Gateway) -> S3Respon
 
 
 def _marker(
-    gateway: Gateway, bucket: BucketInfo, key: str, version_id: str | None
+    gateway: ServiceContext, bucket: BucketInfo, key: str, version_id: str | None
 ) -> VersionName | None:
     """Returns the version after which a page starts.
 

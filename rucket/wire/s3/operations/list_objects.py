@@ -19,10 +19,10 @@ from rucket.wire.xml.writer import write_list_bucket, write_list_bucket_v2
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 
-async def list_objects(request: S3Request, gateway: Gateway) -> S3Response:
+async def list_objects(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Returns a page of the objects in a bucket."""
     bucket = bucket_of(gateway, request, "s3:ListBucket")
     query = _query(request, bucket, request.query.single("marker") or "")
@@ -35,7 +35,7 @@ async def list_objects(request: S3Request, gateway: Gateway) -> S3Response:
     )
 
 
-async def list_objects_v2(request: S3Request, gateway: Gateway) -> S3Response:
+async def list_objects_v2(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Returns a page of the objects in a bucket.
 
     A continuation token takes precedence over `start-after`, and both are echoed. An empty token is
@@ -81,6 +81,8 @@ def _query(request: S3Request, bucket: BucketInfo, after: str) -> listing.Listin
     )
 
 
-def _owners(request: S3Request, gateway: Gateway, page: listing.ObjectPage) -> dict[str, str]:
+def _owners(
+    request: S3Request, gateway: ServiceContext, page: listing.ObjectPage
+) -> dict[str, str]:
     ids = {summary.owner_id for _, summary in page.objects}
     return owners_of(gateway, request.requester, ids)

@@ -40,7 +40,7 @@ from rucket.wire.s3.protocol.body import ChecksummedBody, read_small
 from rucket.wire.s3.protocol.byte_ranges import check_copy_source_range, parse_copy_source_range
 from rucket.wire.s3.protocol.checksums import ComputedChecksum, parse_multipart_checksum
 from rucket.wire.s3.protocol.listings import owners_of, parse_url_encoding
-from rucket.wire.s3.protocol.multipart_checksums import CompletionHeaders, kept_algorithm
+from rucket.wire.s3.protocol.multipart_checksums import CompletionHeaders, stored_algorithm
 from rucket.wire.s3.protocol.operation import S3Response, xml_response
 from rucket.wire.s3.protocol.request_contents import check_contents
 from rucket.wire.s3.protocol.server_side_encryption import (
@@ -60,7 +60,7 @@ from rucket.wire.xml.writer import (
 
 if TYPE_CHECKING:
     from rucket.model.records import ObjectMetadata
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
 
 _PARTS_MAX = 1000
@@ -68,7 +68,7 @@ _UPLOADS_MAX = 1000
 _NO_CONTENT = 204
 
 
-async def create_multipart_upload(request: S3Request, gateway: Gateway) -> S3Response:
+async def create_multipart_upload(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Starts an upload and records the future object's metadata."""
     bucket = bucket_of(gateway, request, "s3:PutObject")
     encryption = await encryption_of_write(request, gateway, bucket)
@@ -93,7 +93,7 @@ async def create_multipart_upload(request: S3Request, gateway: Gateway) -> S3Res
     return xml_response(write_initiate_multipart_upload(bucket.name, key, upload_id.hex()), headers)
 
 
-async def upload_part(request: S3Request, gateway: Gateway) -> S3Response:
+async def upload_part(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Adds the request's body as a part of an upload."""
     with gateway.index.snapshot() as snapshot:
         bucket = bucket_of_parts(snapshot, request)
@@ -104,7 +104,7 @@ async def upload_part(request: S3Request, gateway: Gateway) -> S3Response:
     is_locked = template.retention is not None or template.legal_hold
     await check_contents(request, "UploadPart", is_locked=is_locked, upload=upload)
     check_customer_key(request, gateway.settings, template.encryption)
-    body = ChecksummedBody(request.body, kept_algorithm(upload))
+    body = ChecksummedBody(request.body, stored_algorithm(upload))
     encryption = encryption_of_read(request, gateway)
     stored = await put_part(gateway, name, part_number, body, encryption)
     # A part has no checksum type of its own.
@@ -117,7 +117,7 @@ async def upload_part(request: S3Request, gateway: Gateway) -> S3Response:
     return S3Response(headers=headers)
 
 
-async def upload_part_copy(request: S3Request, gateway: Gateway) -> S3Response:
+async def upload_part_copy(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Copies an object, or a range of it, as a part of an upload."""
     with gateway.index.snapshot() as snapshot:
         bucket = bucket_of_parts(snapshot, request)
@@ -125,7 +125,7 @@ async def upload_part_copy(request: S3Request, gateway: Gateway) -> S3Response:
         name = requested_upload(request, bucket)
         upload = pending_upload(snapshot, name)
     await check_contents(request, "UploadPartCopy")
-    algorithm = kept_algorithm(upload)
+    algorithm = stored_algorithm(upload)
     check_customer_key(request, gateway.settings, upload.template.encryption)
     source_request = CopySourceRequest(request, gateway.settings)
     byte_range = parse_copy_source_range(request.headers.get("x-amz-copy-source-range"))
@@ -150,7 +150,7 @@ async def upload_part_copy(request: S3Request, gateway: Gateway) -> S3Response:
     return xml_response(document, headers)
 
 
-async def list_parts(request: S3Request, gateway: Gateway) -> S3Response:
+async def list_parts(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Lists the parts that an upload has so far."""
     with gateway.index.snapshot() as snapshot:
         bucket = upload_bucket(snapshot, request, "s3:ListMultipartUploadParts")
@@ -167,7 +167,7 @@ async def list_parts(request: S3Request, gateway: Gateway) -> S3Response:
     return xml_response(document, abort_headers(bucket, name.key, initiated_ms))
 
 
-async def list_multipart_uploads(request: S3Request, gateway: Gateway) -> S3Response:
+async def list_multipart_uploads(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Lists the uploads of a bucket that are still pending."""
     bucket = bucket_of(gateway, request, "s3:ListBucketMultipartUploads")
     query = UploadQuery(
@@ -204,7 +204,7 @@ def _upload_id_marker(request: S3Request) -> bytes | None:
         ) from error
 
 
-async def complete_multipart_upload(request: S3Request, gateway: Gateway) -> S3Response:
+async def complete_multipart_upload(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Assembles an object from the listed parts. The request is idempotent."""
     bucket = gateway.index.read(lambda snapshot: bucket_of_parts(snapshot, request))
     name = requested_upload(request, bucket)
@@ -236,7 +236,7 @@ async def complete_multipart_upload(request: S3Request, gateway: Gateway) -> S3R
     return xml_response(document, headers)
 
 
-async def abort_multipart_upload(request: S3Request, gateway: Gateway) -> S3Response:
+async def abort_multipart_upload(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Aborts an upload and discards its parts."""
     with gateway.index.snapshot() as snapshot:
         bucket = upload_bucket(snapshot, request, "s3:AbortMultipartUpload")

@@ -39,7 +39,7 @@ from rucket.wire.xml.configurations import read_configuration, write_configurati
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 _REPLICATE = "s3:ReplicateObject"
 
@@ -53,7 +53,7 @@ class _LegalHold(Configuration, frozen=True):
     status: Literal["ON", "OFF"]
 
 
-async def get_object_retention(request: S3Request, gateway: Gateway) -> S3Response:
+async def get_object_retention(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Returns the retention of a version."""
     metadata, _ = _find(request, gateway, "s3:GetObjectRetention")
     if metadata.retention is None:
@@ -65,7 +65,7 @@ async def get_object_retention(request: S3Request, gateway: Gateway) -> S3Respon
     return xml_response(write_configuration(found, "Retention"))
 
 
-async def put_object_retention(request: S3Request, gateway: Gateway) -> S3Response:
+async def put_object_retention(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Sets the retention of a version. A document without a mode removes the retention."""
     document = await read_small(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
     _, bucket = _find(_with_retention(request, document), gateway, "s3:PutObjectRetention")
@@ -93,7 +93,7 @@ async def put_object_retention(request: S3Request, gateway: Gateway) -> S3Respon
     return S3Response()
 
 
-async def get_object_legal_hold(request: S3Request, gateway: Gateway) -> S3Response:
+async def get_object_legal_hold(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Returns the legal hold status of a version."""
     metadata, _ = _find(request, gateway, "s3:GetObjectLegalHold")
     if not metadata.legal_hold and not metadata.had_legal_hold and tells_released_holds(gateway):
@@ -102,7 +102,7 @@ async def get_object_legal_hold(request: S3Request, gateway: Gateway) -> S3Respo
     return xml_response(write_configuration(found, "LegalHold"))
 
 
-async def put_object_legal_hold(request: S3Request, gateway: Gateway) -> S3Response:
+async def put_object_legal_hold(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Places or releases a legal hold on a version."""
     document = await read_small(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
     _, bucket = _find(_with_legal_hold(request, document), gateway, "s3:PutObjectLegalHold")
@@ -134,7 +134,9 @@ def _with_legal_hold(request: S3Request, document: bytes) -> S3Request:
     return with_headers(request, {LEGAL_HOLD: wanted.status})
 
 
-def _find(request: S3Request, gateway: Gateway, action: str) -> tuple[ObjectMetadata, BucketInfo]:
+def _find(
+    request: S3Request, gateway: ServiceContext, action: str
+) -> tuple[ObjectMetadata, BucketInfo]:
     metadata, bucket = accessible_version(request, gateway, access_of(request, action))
     if OBJECT_LOCK not in bucket.configurations:
         raise InvalidRequest("Bucket is missing Object Lock Configuration")

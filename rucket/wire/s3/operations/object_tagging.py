@@ -28,13 +28,13 @@ from rucket.wire.xml.configurations import read_configuration, write_configurati
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 _ROOT = "Tagging"
 _NO_CONTENT = 204
 
 
-async def get_object_tagging(request: S3Request, gateway: Gateway) -> S3Response:
+async def get_object_tagging(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Returns the tags of a version, sorted by key."""
     metadata, _ = _find(request, gateway, "s3:GetObjectTagging")
     tags = tuple(Tag(key=key, value=value) for key, value in sorted(metadata.tags.items()))
@@ -42,7 +42,7 @@ async def get_object_tagging(request: S3Request, gateway: Gateway) -> S3Response
     return xml_response(document, _version(metadata))
 
 
-async def put_object_tagging(request: S3Request, gateway: Gateway) -> S3Response:
+async def put_object_tagging(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Replaces the tags of a version."""
     document = await read_small(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
     metadata, bucket = _find(_with_tags(request, document), gateway, "s3:PutObjectTagging")
@@ -54,7 +54,7 @@ async def put_object_tagging(request: S3Request, gateway: Gateway) -> S3Response
     return S3Response(headers=_version(metadata))
 
 
-async def delete_object_tagging(request: S3Request, gateway: Gateway) -> S3Response:
+async def delete_object_tagging(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Removes all tags from a version."""
     metadata, bucket = _find(request, gateway, "s3:DeleteObjectTagging")
     changes = ObjectChanges(tags={})
@@ -62,7 +62,9 @@ async def delete_object_tagging(request: S3Request, gateway: Gateway) -> S3Respo
     return S3Response(_NO_CONTENT, _version(metadata))
 
 
-def _find(request: S3Request, gateway: Gateway, action: str) -> tuple[ObjectMetadata, BucketInfo]:
+def _find(
+    request: S3Request, gateway: ServiceContext, action: str
+) -> tuple[ObjectMetadata, BucketInfo]:
     return accessible_version(request, gateway, reading_access(request, action))
 
 

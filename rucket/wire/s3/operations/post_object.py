@@ -31,7 +31,7 @@ from rucket.wire.xml.writer import DECLARATION
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 _HEADERS = frozenset(
     {
@@ -52,7 +52,7 @@ _NO_CONTENT = 204
 _SEE_OTHER = 303
 
 
-async def post_object(request: S3Request, gateway: Gateway) -> S3Response:
+async def post_object(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Stores the file in a form as an object. The form's fields take the place of request
     headers.
     """
@@ -96,7 +96,7 @@ async def post_object(request: S3Request, gateway: Gateway) -> S3Response:
 
 def _answer(
     asked: S3Request,
-    gateway: Gateway,
+    gateway: ServiceContext,
     fields: Mapping[str, str],
     redirect: str,
     stored: objects.StoredObject,

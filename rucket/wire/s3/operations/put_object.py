@@ -21,11 +21,11 @@ from rucket.wire.s3.protocol.request_contents import check_contents
 from rucket.wire.s3.protocol.server_side_encryption import encryption_of_write
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
 
 
-async def put_object(request: S3Request, gateway: Gateway) -> S3Response:
+async def put_object(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Stores the request body as the new current version of an object."""
     bucket = bucket_of(gateway, request, "s3:PutObject")
     metadata = new_metadata(

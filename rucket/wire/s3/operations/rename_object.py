@@ -29,7 +29,7 @@ from rucket.wire.s3.protocol.request_contents import check_contents
 if TYPE_CHECKING:
     from rucket.model.records import ObjectMetadata
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
     from rucket.wire.s3.protocol.preconditions import Preconditions
 
@@ -38,7 +38,7 @@ _TOKEN = "x-amz-client-token"  # noqa: S105 - it makes a repetition harmless, an
 _TOKEN_LENGTH_MAX = 64
 
 
-async def rename_object(request: S3Request, gateway: Gateway) -> S3Response:
+async def rename_object(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Moves an object and all its metadata to a new key."""
     await check_contents(request, "RenameObject")
     source_key, key = _source_key(request), key_of(request)

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from rucket.model.records import BucketInfo
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 NAMESPACE = "http://awss3control.amazonaws.com/doc/2018-08-20/"
 _NO_CONTENT = 204
@@ -44,7 +44,7 @@ class _TaggedResource(Configuration, frozen=True):
     tags: TagSet = TagSet()
 
 
-async def list_tags_for_resource(request: S3Request, gateway: Gateway) -> S3Response:
+async def list_tags_for_resource(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Returns the bucket's tags, which may be an empty list."""
     found = _tags(bucket_of(gateway, request, "s3:ListTagsForResource"))
     listed = _TaggedResource(tags=TagSet(tag=_as_list(found)))
@@ -52,7 +52,7 @@ async def list_tags_for_resource(request: S3Request, gateway: Gateway) -> S3Resp
     return xml_response(document)
 
 
-async def tag_resource(request: S3Request, gateway: Gateway) -> S3Response:
+async def tag_resource(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Adds tags or updates their values."""
     bucket = bucket_of(gateway, request, "s3:TagResource")
     document = await read_small(request.body, CONFIGURATION_SIZE_BYTES_MAX)
@@ -61,7 +61,7 @@ async def tag_resource(request: S3Request, gateway: Gateway) -> S3Response:
     return S3Response(_NO_CONTENT)
 
 
-async def untag_resource(request: S3Request, gateway: Gateway) -> S3Response:
+async def untag_resource(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Removes the tags with the given keys, ignoring missing keys."""
     bucket = bucket_of(gateway, request, "s3:UntagResource")
     unwanted = frozenset(request.query.get_all("tagKeys"))
@@ -70,7 +70,7 @@ async def untag_resource(request: S3Request, gateway: Gateway) -> S3Response:
     return S3Response(_NO_CONTENT)
 
 
-async def _replace(gateway: Gateway, bucket: BucketInfo, tags: Mapping[str, str]) -> None:
+async def _replace(gateway: ServiceContext, bucket: BucketInfo, tags: Mapping[str, str]) -> None:
     listed = _as_list(tags)
     check_tags(listed, BUCKET_TAGS_MAX)
     stored = encode_configuration(Tagging(tag_set=TagSet(tag=listed))) if listed else None

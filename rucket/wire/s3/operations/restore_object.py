@@ -22,7 +22,7 @@ from rucket.wire.s3.protocol.request_conditions import access_of
 from rucket.wire.xml.reader import parse_document
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
     from rucket.wire.xml.reader import Element
 
@@ -32,7 +32,7 @@ _TIERS = frozenset({"Bulk", "Expedited", "Standard"})
 _OF_QUERIES = ("OutputLocation", "SelectParameters", "Type")
 
 
-async def restore_object(request: S3Request, gateway: Gateway) -> S3Response:
+async def restore_object(request: S3Request, gateway: ServiceContext) -> S3Response:
     """Makes an archived object readable for some days, or extends an existing restore."""
     access = access_of(request, "s3:RestoreObject", prefix=request.key)
     _, bucket = accessible_version(request, gateway, access)

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.index import Snapshot
     from rucket.service.authorization.access_control_list import AccessControlList
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 ACL_SIZE_BYTES_MAX = 64 * 1024
 CANNED_HEADER = "x-amz-acl"
@@ -45,7 +45,7 @@ _GRANTEE = re.compile(r'\s*(id|uri|emailAddress)\s*=\s*(?:"([^"]*)"|([^",\s]+))\
 _INSTANCE = "http://www.w3.org/2001/XMLSchema-instance"
 
 
-def acl_of_headers(headers: Mapping[str, str], gateway: Gateway) -> RequestedAcl:
+def acl_of_headers(headers: Mapping[str, str], gateway: ServiceContext) -> RequestedAcl:
     """Parses the ACL in a request's headers.
 
     Raises:
@@ -81,7 +81,7 @@ def _grantees(name: str, value: str) -> list[tuple[str, str]]:
     return found
 
 
-def acl_of_document(body: bytes, gateway: Gateway, owner_id: str) -> RequestedAcl:
+def acl_of_document(body: bytes, gateway: ServiceContext, owner_id: str) -> RequestedAcl:
     """Parses an ACL document, which may have no grants.
 
     Raises:
@@ -119,7 +119,9 @@ def _grantee(element: Element) -> tuple[str, str]:
     raise MalformedXML
 
 
-def read_grant(gateway: Gateway, snapshot: Snapshot, permission: str, kind: str, who: str) -> Grant:
+def read_grant(
+    gateway: ServiceContext, snapshot: Snapshot, permission: str, kind: str, who: str
+) -> Grant:
     """Resolves a grant to a grantee that is identified by ``id``, ``emailaddress`` or ``uri``.
 
     Raises:
@@ -139,7 +141,7 @@ def read_grant(gateway: Gateway, snapshot: Snapshot, permission: str, kind: str,
     return Grant(permission=permission, grantee_id=who)
 
 
-def write_acl(gateway: Gateway, owner_id: str, acl: AccessControlList) -> bytes:
+def write_acl(gateway: ServiceContext, owner_id: str, acl: AccessControlList) -> bytes:
     """Renders an ACL as a response document."""
     with gateway.index.snapshot() as snapshot:
         names = {

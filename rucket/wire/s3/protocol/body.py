@@ -64,7 +64,7 @@ _FRAMING_BYTES_PER_PAYLOAD_BYTE = 2
 _FRAMING_BYTES_MAX = 64 * 1024
 
 
-class BodyPromises(msgspec.Struct, frozen=True):
+class DeclaredDigests(msgspec.Struct, frozen=True):
     """The digests that a request declares for its body. Each is None if it is not declared."""
 
     sha256: str | None = None
@@ -72,9 +72,9 @@ class BodyPromises(msgspec.Struct, frozen=True):
     checksum: DeclaredChecksum | None = None
 
 
-def read_promises(
+def parse_declared_digests(
     headers: Mapping[str, str], context: SigningContext | None, *, checksum_covers_body: bool
-) -> BodyPromises:
+) -> DeclaredDigests:
     """Parses the digests that the headers declare.
 
     Args:
@@ -89,7 +89,7 @@ def read_promises(
     if context is not None and context.payload.kind is PayloadKind.SHA256:
         sha256 = context.payload.declared.lower()
     checksum = parse_declared_checksum(headers) if checksum_covers_body else None
-    return BodyPromises(sha256, parse_content_md5(headers.get("content-md5")), checksum)
+    return DeclaredDigests(sha256, parse_content_md5(headers.get("content-md5")), checksum)
 
 
 class IncomingBytes:
@@ -200,7 +200,7 @@ class RequestBody(Body):
         incoming: IncomingBytes,
         headers: Mapping[str, str],
         context: SigningContext | None,
-        promises: BodyPromises,
+        promises: DeclaredDigests,
         settings: ServiceSettings,
         tasks: Tasks,
         memory: UploadMemory,

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from rucket.model.configurations import CorsRule
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 Headers = list[tuple[str, str]]
 
@@ -28,7 +28,7 @@ _REQUESTED_HEADERS = "access-control-request-headers"
 
 
 def cors_headers(
-    gateway: Gateway, bucket_name: str | None, method: str, headers: Mapping[str, str]
+    gateway: ServiceContext, bucket_name: str | None, method: str, headers: Mapping[str, str]
 ) -> Headers:
     """Returns the CORS headers for a response, or an empty list if no rule matches.
 

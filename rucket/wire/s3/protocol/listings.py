@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from rucket.model.records import ObjectMetadata
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.service.s3.listing import ListedObject
     from rucket.wire.http.request_target import QueryParameters
     from rucket.wire.s3.protocol.operation import S3Request
@@ -69,7 +69,7 @@ def _invalid(name: str, value: str, message: str) -> InvalidArgument:
     return InvalidArgument(message.format(name=name), ArgumentName=name, ArgumentValue=value)
 
 
-def owners_of(gateway: Gateway, requester: Requester, owner_ids: set[str]) -> dict[str, str]:
+def owners_of(gateway: ServiceContext, requester: Requester, owner_ids: set[str]) -> dict[str, str]:
     """Returns the display names of users by canonical ID. Anonymous requesters get no names."""
     if requester.is_anonymous:
         return {}
@@ -94,7 +94,7 @@ def wants_restores(request: S3Request) -> bool:
 
 
 def restore_elements(
-    request: S3Request, gateway: Gateway, bucket_id: int, entries: Sequence[ListedObject]
+    request: S3Request, gateway: ServiceContext, bucket_id: int, entries: Sequence[ListedObject]
 ) -> Mapping[str, str]:
     """Returns the RestoreStatus elements for the restored or restoring objects on a page, by key.
 

@@ -30,7 +30,7 @@ _VALUE_HEADERS = {f"{HEADER_PREFIX}{algorithm.value.lower()}" for algorithm in C
 _OBJECT_SIZE = "x-amz-mp-object-size"
 
 
-def kept_algorithm(upload: MultipartUpload) -> ChecksumAlgorithm:
+def stored_algorithm(upload: MultipartUpload) -> ChecksumAlgorithm:
     """Returns the algorithm of the checksums that are stored for an upload's parts."""
     if not upload.checksum_algorithm:
         return DEFAULT_ALGORITHM
@@ -63,7 +63,7 @@ class CompletionHeaders:
             raise InvalidRequest(
                 f"The provided '{_OBJECT_SIZE}' header does not match what was computed."
             )
-        algorithm = kept_algorithm(upload)
+        algorithm = stored_algorithm(upload)
         checksum_type = upload.checksum_type or ChecksumType.FULL_OBJECT.value
         if self._type is not None and self._type.upper() != checksum_type:
             raise InvalidRequest(

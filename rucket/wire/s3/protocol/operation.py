@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from rucket.model.checksums import ChecksumAlgorithm
     from rucket.ports.disk import Buffer
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.service.upload_memory import UploadMemory
     from rucket.wire.http.request_target import QueryParameters
     from rucket.wire.s3.protocol.checksums import DeclaredChecksum, Hasher
@@ -128,7 +128,7 @@ def xml_response(document: bytes, headers: Iterable[tuple[str, str]] = ()) -> S3
     return S3Response(headers=[("content-type", "application/xml"), *headers], body=document)
 
 
-Operation = Callable[["S3Request", "Gateway"], Awaitable[S3Response]]
+Operation = Callable[["S3Request", "ServiceContext"], Awaitable[S3Response]]
 
 
 @dataclass(frozen=True, slots=True)

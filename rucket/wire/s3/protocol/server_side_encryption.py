@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
     from rucket.model.records import BucketInfo
     from rucket.service.encryption.object_encryption import ObjectEncryption
-    from rucket.service.gateway import Gateway, ServiceSettings
+    from rucket.service.gateway import ServiceContext, ServiceSettings
     from rucket.wire.s3.protocol.operation import S3Request
 
 HEADER: Final = "x-amz-server-side-encryption"
@@ -109,7 +109,7 @@ def _check_algorithm(value: str) -> None:
         raise _invalid(HEADER, value, "The encryption method specified is not supported")
 
 
-def check_bucket_method(gateway: Gateway, algorithm: str, kms_key_id: str | None) -> None:
+def check_bucket_method(gateway: ServiceContext, algorithm: str, kms_key_id: str | None) -> None:
     """Validates a bucket's default encryption method.
 
     Raises:
@@ -132,7 +132,7 @@ def check_bucket_method(gateway: Gateway, algorithm: str, kms_key_id: str | None
 
 
 async def encryption_of_write(
-    request: S3Request, gateway: Gateway, bucket: BucketInfo
+    request: S3Request, gateway: ServiceContext, bucket: BucketInfo
 ) -> ObjectEncryption:
     """Returns the encryption for a write, as chosen by the request, the bucket or the server.
 
@@ -184,7 +184,7 @@ async def encryption_of_write(
     return encryption.switched_on()
 
 
-def encryption_of_read(request: S3Request, gateway: Gateway) -> ObjectEncryption:
+def encryption_of_read(request: S3Request, gateway: ServiceContext) -> ObjectEncryption:
     """Returns the server's encryption, extended with any SSE-C keys in the request.
 
     Raises:
@@ -200,7 +200,7 @@ def encryption_of_read(request: S3Request, gateway: Gateway) -> ObjectEncryption
     return gateway.encryption.with_customer_keys(*keys)
 
 
-def says_encryption(headers: Mapping[str, str]) -> bool:
+def has_encryption_headers(headers: Mapping[str, str]) -> bool:
     """Whether a request has encryption headers for its target or its copy source."""
     return HEADER in headers or not _ALL_CUSTOMER_HEADERS.isdisjoint(headers)
 
@@ -300,7 +300,7 @@ def _bucket_method(document: bytes) -> _Method:
     )
 
 
-def _kms_key(gateway: Gateway, key_id: str) -> str:
+def _kms_key(gateway: ServiceContext, key_id: str) -> str:
     """Resolves a key ID or ARN to the name of an existing KMS key."""
     service = gateway.encryption.key_service
     if service is None:
@@ -377,7 +377,7 @@ def _customer_key(request: S3Request, settings: ServiceSettings, prefix: str) ->
     return MasterKey(key)
 
 
-def _check_master_key(gateway: Gateway) -> None:
+def _check_master_key(gateway: ServiceContext) -> None:
     if gateway.encryption.ring is None:
         raise OperationNotImplemented(
             "Server-side encryption was requested, but this server has no master key."

@@ -55,7 +55,7 @@ if TYPE_CHECKING:
 
     from rucket.model.records import BucketInfo
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 CORS_RULES_MAX = 100
 LIFECYCLE_RULES_MAX = 1000
@@ -105,7 +105,7 @@ def _is_tag_text(text: str) -> bool:
     )
 
 
-def check_tagging(tagging: Tagging, bucket: BucketInfo, gateway: Gateway) -> Tagging:
+def check_tagging(tagging: Tagging, bucket: BucketInfo, gateway: ServiceContext) -> Tagging:
     """Validates a bucket's tags."""
     del bucket, gateway
     check_tags(tagging.tag_set.tag, BUCKET_TAGS_MAX)
@@ -113,7 +113,7 @@ def check_tagging(tagging: Tagging, bucket: BucketInfo, gateway: Gateway) -> Tag
 
 
 def check_ownership(
-    controls: OwnershipControls, bucket: BucketInfo, gateway: Gateway
+    controls: OwnershipControls, bucket: BucketInfo, gateway: ServiceContext
 ) -> OwnershipControls:
     """Requires exactly one rule. ACLs cannot be disabled while they grant access to other users."""
     del gateway
@@ -126,7 +126,9 @@ def check_ownership(
     return controls
 
 
-def check_cors(cors: CorsConfiguration, bucket: BucketInfo, gateway: Gateway) -> CorsConfiguration:
+def check_cors(
+    cors: CorsConfiguration, bucket: BucketInfo, gateway: ServiceContext
+) -> CorsConfiguration:
     """Requires supported methods, and at most one ``*`` in each origin or header."""
     del bucket, gateway
     if not 1 <= len(cors.cors_rule) <= CORS_RULES_MAX:
@@ -158,7 +160,7 @@ def check_cors(cors: CorsConfiguration, bucket: BucketInfo, gateway: Gateway) ->
 
 
 def check_object_lock(
-    lock: RequestedObjectLock, bucket: BucketInfo, gateway: Gateway
+    lock: RequestedObjectLock, bucket: BucketInfo, gateway: ServiceContext
 ) -> ObjectLockConfiguration:
     """Requires versioning and a valid default retention period."""
     del gateway
@@ -179,7 +181,7 @@ def check_object_lock(
 
 
 def check_logging(
-    status: BucketLoggingStatus, bucket: BucketInfo, gateway: Gateway
+    status: BucketLoggingStatus, bucket: BucketInfo, gateway: ServiceContext
 ) -> BucketLoggingStatus:
     """Requires a valid target bucket, and a prefix that leaves space for the rest of the key."""
     enabled = status.logging_enabled
@@ -210,7 +212,7 @@ def check_logging(
     return BucketLoggingStatus(logging_enabled=granted)
 
 
-def _target_grant(gateway: Gateway, snapshot: Snapshot, wanted: TargetGrant) -> TargetGrant:
+def _target_grant(gateway: ServiceContext, snapshot: Snapshot, wanted: TargetGrant) -> TargetGrant:
     """Resolves a grant, identifying a user by canonical ID regardless of the form in the
     request.
     """
@@ -228,7 +230,7 @@ def _target_grant(gateway: Gateway, snapshot: Snapshot, wanted: TargetGrant) -> 
 
 
 def check_lifecycle(
-    lifecycle: LifecycleConfiguration, bucket: BucketInfo, gateway: Gateway
+    lifecycle: LifecycleConfiguration, bucket: BucketInfo, gateway: ServiceContext
 ) -> LifecycleConfiguration:
     """Requires an action and a filter in each rule. Assigns an ID to each rule that lacks one."""
     del bucket
@@ -249,7 +251,7 @@ def check_lifecycle(
     )
 
 
-def _lifecycle_rule(gateway: Gateway, rule: LifecycleRule) -> LifecycleRule:
+def _lifecycle_rule(gateway: ServiceContext, rule: LifecycleRule) -> LifecycleRule:
     if len(rule.id or "") > RULE_ID_LENGTH_MAX:
         raise InvalidArgument(
             f"ID length should not exceed allowed limit of {RULE_ID_LENGTH_MAX}",

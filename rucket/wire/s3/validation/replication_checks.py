@@ -40,7 +40,7 @@ if TYPE_CHECKING:
         ReplicationRule,
     )
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 RULES_MAX = 1000
 _ID_SIZE_BYTES = 12
@@ -52,7 +52,7 @@ _SCHEMA = (
 
 
 def check_replication(
-    wanted: ReplicationConfiguration, bucket: BucketInfo, gateway: Gateway
+    wanted: ReplicationConfiguration, bucket: BucketInfo, gateway: ServiceContext
 ) -> ReplicationConfiguration:
     """Validates the rules and returns their stored form, in which every rule has an ID.
 
@@ -152,7 +152,10 @@ def _check_filter(found: ReplicationFilter) -> None:
 
 
 def _check_destination(
-    gateway: Gateway, snapshot: Snapshot, bucket: BucketInfo, destination: ReplicationDestination
+    gateway: ServiceContext,
+    snapshot: Snapshot,
+    bucket: BucketInfo,
+    destination: ReplicationDestination,
 ) -> None:
     place = parse_bucket_arn(destination.bucket)
     if place is None:
@@ -182,7 +185,9 @@ def _check_destination(
         raise MalformedXML
 
 
-def _check_target(gateway: Gateway, snapshot: Snapshot, bucket: BucketInfo, place: Place) -> None:
+def _check_target(
+    gateway: ServiceContext, snapshot: Snapshot, bucket: BucketInfo, place: Place
+) -> None:
     if place.target not in gateway.settings.replication_targets:
         raise InvalidArgument(
             f"The target {place.target!r} is not configured in replication.targets.",
@@ -197,7 +202,7 @@ def _check_target(gateway: Gateway, snapshot: Snapshot, bucket: BucketInfo, plac
 
 
 def _check_bucket_here(
-    gateway: Gateway,
+    gateway: ServiceContext,
     snapshot: Snapshot,
     bucket: BucketInfo,
     destination: ReplicationDestination,

@@ -15,7 +15,7 @@ from rucket.model.errors import InvalidArgument, InvalidRequest, MalformedXML
 if TYPE_CHECKING:
     from rucket.model.configurations import RoutingRule, WebsiteConfiguration
     from rucket.model.records import BucketInfo
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
 
 ROUTING_RULES_MAX = 50
 _PROTOCOLS = (None, "http", "https")
@@ -25,7 +25,7 @@ _HOST = re.compile("[!-~]+")  # copied into a header, and may include a path
 
 
 def check_website(
-    website: WebsiteConfiguration, bucket: BucketInfo, gateway: Gateway
+    website: WebsiteConfiguration, bucket: BucketInfo, gateway: ServiceContext
 ) -> WebsiteConfiguration:
     """Requires either a redirect for all requests, or an index document with optional rules."""
     del bucket, gateway

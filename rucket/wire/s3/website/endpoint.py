@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from rucket.model.configurations import RoutingRule
     from rucket.model.records import BucketInfo
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import Gateway
+    from rucket.service.gateway import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
 
 _METHODS = ("GET", "HEAD")
@@ -59,7 +59,7 @@ _ABOUT_ONE_VERSION = frozenset(
 )
 
 
-async def show_page(request: S3Request, gateway: Gateway, raw_query: str) -> S3Response:
+async def show_page(request: S3Request, gateway: ServiceContext, raw_query: str) -> S3Response:
     """Serves a website request.
 
     Args:
@@ -96,7 +96,7 @@ async def show_page(request: S3Request, gateway: Gateway, raw_query: str) -> S3R
 
 
 async def show_error(
-    request: S3Request, gateway: Gateway, error: S3Error, host_id: str
+    request: S3Request, gateway: ServiceContext, error: S3Error, host_id: str
 ) -> S3Response:
     """Serves the website's error document if it has one, or else S3's default error page.
 
@@ -125,7 +125,9 @@ async def show_error(
     return response
 
 
-def _find_website(request: S3Request, gateway: Gateway) -> tuple[BucketInfo, WebsiteConfiguration]:
+def _find_website(
+    request: S3Request, gateway: ServiceContext
+) -> tuple[BucketInfo, WebsiteConfiguration]:
     name = request.bucket or ""
     bucket = gateway.index.read(lambda snapshot: existing_bucket(snapshot, name))
     website = find_configuration(bucket, WEBSITE, WebsiteConfiguration)
@@ -135,7 +137,7 @@ def _find_website(request: S3Request, gateway: Gateway) -> tuple[BucketInfo, Web
 
 
 async def _show_object(
-    request: S3Request, gateway: Gateway, bucket: BucketInfo, key: str
+    request: S3Request, gateway: ServiceContext, bucket: BucketInfo, key: str
 ) -> S3Response:
     """Serves an object like a normal GET or HEAD. If the object has a redirect location, returns
     the redirect and ignores conditions and ranges.
@@ -153,7 +155,7 @@ async def _show_object(
 
 
 async def _is_index_below(
-    request: S3Request, gateway: Gateway, bucket: BucketInfo, index: str
+    request: S3Request, gateway: ServiceContext, bucket: BucketInfo, index: str
 ) -> bool:
     """Whether the URL lacks a trailing slash: the key is missing, but a readable index document
     exists under it.
@@ -171,7 +173,7 @@ async def _is_index_below(
     return await look(gateway, find)
 
 
-def _redirect_by(rule: RoutingRule, request: S3Request, gateway: Gateway) -> S3Response:
+def _redirect_by(rule: RoutingRule, request: S3Request, gateway: ServiceContext) -> S3Response:
     scheme = rule.redirect.protocol or scheme_of(request, gateway.settings)
     host = rule.redirect.host_name or request.host
     path = redirected_path(rule, request.key or "")

@@ -119,9 +119,9 @@ class ReplicatedWorld(World):
         """Newest first."""
         return await key_versions(self.gateway, self.named(bucket).bucket_id, key)
 
-    # LogOfNode
+    # LogReader
     def read(self, after: int, last: int, size_bytes_max: int) -> Sequence[LogEntry]:
-        """See `LogOfNode.read`."""
+        """See `LogReader.read`."""
         del size_bytes_max
         if after + 1 < self.first:
             raise LogPositionLostError(after, self.first)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 
     from rucket.model.client_address import Network
-    from rucket.net.http.request_head import RefusedHeadError
+    from rucket.net.http.request_head import MalformedRequestError
     from rucket.ports.asgi import Application, HeaderPairs, Receive, Scope, Send
 
 MIB = 1024 * 1024
@@ -102,7 +102,7 @@ async def reply(send: Send, body: bytes, headers: HeaderPairs | None = None) -> 
     await send({"type": "http.response.body", "body": body, "more_body": False})
 
 
-def refuse(error: RefusedHeadError) -> tuple[HeaderPairs, bytes]:
+def refuse(error: MalformedRequestError) -> tuple[HeaderPairs, bytes]:
     """The body says why."""
     return [], error.reason.encode()
 

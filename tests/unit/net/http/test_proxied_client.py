@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.net.http.proxied_client import Opening, read_opening
+from rucket.net.http.proxied_client import ProxyHeaderResult, read_opening
 from rucket.ports.asgi import IS_ONE_TOO_MANY
 from tests.certificates import write_certificate
 from tests.unit.net.http.proxy_headers import binary, block, line
@@ -167,14 +167,14 @@ class _Trickling(socket.socket):
 @pytest.mark.parametrize(
     ("sent", "opening", "left"),
     [
-        (line(CLIENT, 1) + b"\x16", Opening((CLIENT, 1)), b"\x16"),
-        (binary(CLIENT, 1, b"more") + b"\x16", Opening((CLIENT, 1)), b"\x16"),
-        (b"PROP", Opening(taken=b"PRO"), b"P"),
-        (b"PRO", Opening(taken=b"PRO"), b""),
+        (line(CLIENT, 1) + b"\x16", ProxyHeaderResult((CLIENT, 1)), b"\x16"),
+        (binary(CLIENT, 1, b"more") + b"\x16", ProxyHeaderResult((CLIENT, 1)), b"\x16"),
+        (b"PROP", ProxyHeaderResult(taken=b"PRO"), b"P"),
+        (b"PRO", ProxyHeaderResult(taken=b"PRO"), b""),
     ],
 )
 def test_no_byte_is_lost_of_what_comes_bit_by_bit(
-    sent: bytes, opening: Opening, left: bytes
+    sent: bytes, opening: ProxyHeaderResult, left: bytes
 ) -> None:
     """Each is the header's, handed on, or still in the socket."""
 

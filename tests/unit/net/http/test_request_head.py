@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rucket.net.http.request_head import RefusedHeadError, RequestHead, parse_request_head
+from rucket.net.http.request_head import MalformedRequestError, RequestHead, parse_request_head
 
 TOKEN = st.text("abcdefghijklmnopqrstuvwxyzABCDEFXYZ0123456789-_!#$%&'*+.^`|~", min_size=1)
 VALUE = st.text(
@@ -114,7 +114,7 @@ def test_what_could_be_read_in_two_ways_is_refused(
     line: str, headers: list[str], status: int
 ) -> None:
     """And what isn't done here."""
-    with pytest.raises(RefusedHeadError) as refused:
+    with pytest.raises(MalformedRequestError) as refused:
         parse(*headers, line=line)
 
     assert refused.value.status is HTTPStatus(status)
@@ -126,6 +126,6 @@ def test_anything_else_is_refused_or_understood(data: bytes) -> None:
     """Nothing else is raised, whatever comes."""
     try:
         head = parse_request_head(data + b"\r\n\r\n")
-    except RefusedHeadError:
+    except MalformedRequestError:
         return
     assert head.method

@@ -15,7 +15,7 @@ import pytest
 import uvloop
 
 from rucket.net.http.limits import HttpLimits
-from rucket.net.http.server import ACCEPTED_ON_TOP, HttpServer
+from rucket.net.http.server import OVERFLOW_CONNECTIONS_MAX, HttpServer
 from rucket.ports.asgi import IS_ONE_TOO_MANY
 from rucket.runtime.system import SystemClock
 from rucket.service.upload_memory import UploadMemory
@@ -158,7 +158,7 @@ def test_no_more_than_can_be_answered_are_let_in(
     contexts: Contexts, request: pytest.FixtureRequest
 ) -> None:
     """Further ones are hung up on at once, however long the others may take."""
-    allowed = LIMIT + ACCEPTED_ON_TOP
+    allowed = LIMIT + OVERFLOW_CONNECTIONS_MAX
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     request.addfinalizer(lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard)))
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, 4 * allowed)), hard))

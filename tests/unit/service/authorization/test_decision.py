@@ -100,7 +100,7 @@ class _Known:
         self._values = values
 
     def values(self, key: str) -> Sequence[str] | None:
-        """See `Known`."""
+        """See `ConditionContext`."""
         return self._values.get(key.lower())
 
 

@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 from rucket.store.blobs.blob_ids import (
     DEVICE_NUMBER_MAX,
     RECORD_ALIGNMENT_BYTES,
-    FileBirth,
-    PackedBirth,
+    FileOrigin,
+    PackedOrigin,
     birth_of,
     new_file_blob_id,
     packed_blob_id,
@@ -18,7 +18,7 @@ from tests.unit.fakes import FakeRandom
 
 _DEVICES = st.integers(0, DEVICE_NUMBER_MAX)
 _BIRTHS = st.builds(
-    PackedBirth,
+    PackedOrigin,
     _DEVICES,
     st.binary(min_size=6, max_size=6),
     st.integers(0, (1 << 32) - 1).map(lambda place: place * RECORD_ALIGNMENT_BYTES),
@@ -26,7 +26,7 @@ _BIRTHS = st.builds(
 
 
 @given(_BIRTHS)
-def test_an_id_says_where_a_record_was_first_written(birth: PackedBirth) -> None:
+def test_an_id_says_where_a_record_was_first_written(birth: PackedOrigin) -> None:
     """Device, segment and place, in 16 bytes."""
     blob_id = packed_blob_id(birth)
 
@@ -41,7 +41,7 @@ def test_an_id_says_on_which_device_a_file_was_first_written(device: int, seed: 
     blob_id = new_file_blob_id(device, random)
 
     assert len(blob_id) == 16
-    assert birth_of(blob_id) == FileBirth(device)
+    assert birth_of(blob_id) == FileOrigin(device)
     assert new_file_blob_id(device, random) != blob_id
 
 
@@ -62,14 +62,16 @@ def test_the_id_of_a_new_blob_is_the_first_drawn_that_belongs_here(
 
 def test_a_node_that_should_keep_no_blobs_writes_them_all_the_same() -> None:
     """They are moved afterwards."""
-    assert birth_of(new_file_blob_id(0, FakeRandom(), lambda _: False)) == FileBirth(0)
+    assert birth_of(new_file_blob_id(0, FakeRandom(), lambda _: False)) == FileOrigin(0)
 
 
 @given(_BIRTHS, _BIRTHS)
-def test_ids_are_ordered_by_device_segment_and_place(one: PackedBirth, other: PackedBirth) -> None:
+def test_ids_are_ordered_by_device_segment_and_place(
+    one: PackedOrigin, other: PackedOrigin
+) -> None:
     """So a walk in the order of ids is one through the segments; files come before."""
 
-    def place(birth: PackedBirth) -> tuple[int, bytes, int]:
+    def place(birth: PackedOrigin) -> tuple[int, bytes, int]:
         return birth.device_number, birth.segment_id, birth.offset_bytes
 
     assert (packed_blob_id(one) < packed_blob_id(other)) == (place(one) < place(other))
@@ -77,7 +79,7 @@ def test_ids_are_ordered_by_device_segment_and_place(one: PackedBirth, other: Pa
 
 
 @given(_BIRTHS, st.integers(0, 127))
-def test_an_id_with_a_changed_bit_says_nothing(birth: PackedBirth, bit: int) -> None:
+def test_an_id_with_a_changed_bit_says_nothing(birth: PackedOrigin, bit: int) -> None:
     """It is taken for one of format 1, which says nothing either."""
     damaged = bytearray(packed_blob_id(birth))
     damaged[bit // 8] ^= 1 << bit % 8

@@ -9,7 +9,7 @@ import pytest
 from rucket.disk.os_disk import OsDisk
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
-from rucket.store.blobs.blob_ids import FileBirth, PackedBirth, birth_of
+from rucket.store.blobs.blob_ids import FileOrigin, PackedOrigin, birth_of
 from rucket.store.blobs.device_blobs import DeviceBlobs
 from rucket.store.blobs.file_blobs import FileBlobs, FileBlobWriter
 from rucket.store.blobs.packed.packed_blobs import PackedBlobs
@@ -49,7 +49,7 @@ def test_size_decides_and_an_unknown_one_makes_a_file(blobs: DeviceBlobs) -> Non
         birth_of(_put(blobs, 10, is_known=False)),
     ]
 
-    assert list(map(type, births)) == [PackedBirth, FileBirth, FileBirth]
+    assert list(map(type, births)) == [PackedOrigin, FileOrigin, FileOrigin]
 
 
 def test_both_kinds_are_listed_in_the_order_of_ids_and_deleted(blobs: DeviceBlobs) -> None:

@@ -11,10 +11,10 @@ import pytest
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import CorruptionError, DataDirectoryError
 from rucket.runtime.system import SystemRandom
-from rucket.store.blobs.device_marks import DeviceMarks, Mark
+from rucket.store.blobs.device_marks import DeviceFlag, DeviceFlags
 from rucket.store.blobs.device_preparation import (
-    DevicePlaces,
-    NodeOfDevices,
+    DeviceOwner,
+    DevicePaths,
     note_drained,
     note_forgotten,
     prepare_devices,
@@ -40,7 +40,7 @@ class Start:
         self.disk = BreakableDisk(OsDisk())
         (root / "data").mkdir()
         data = root / "data"
-        self.places = DevicePlaces(str(data), str(data / "devices.json"), str(data / "marks"))
+        self.places = DevicePaths(str(data), str(data / "devices.json"), str(data / "marks"))
 
     def path(self, name: str) -> str:
         return str(self.root / name)
@@ -48,7 +48,7 @@ class Start:
     def __call__(self, *names: str, node_id: str = _NODE) -> dict[int, str]:
         """The last part of the path of each device after a start with those."""
         paths = [self.path(name) for name in names]
-        node = NodeOfDevices(node_id, self._make_directories)
+        node = DeviceOwner(node_id, self._make_directories)
         devices = prepare_devices(self.disk, self.places, node, paths, SystemRandom())
         assert devices == read_registry(self.disk, self.places)
         return {device.number: device.path.rpartition("/")[2] for device in devices}
@@ -56,7 +56,7 @@ class Start:
     def drain(self, drained: str, *names: str) -> dict[int, DeviceUse]:
         """What is done with each device after a start that drains one."""
         paths = [self.path(name) for name in names]
-        node = NodeOfDevices(_NODE, self._make_directories)
+        node = DeviceOwner(_NODE, self._make_directories)
         draining = [self.path(drained)]
         prepare_devices(self.disk, self.places, node, paths, SystemRandom(), draining)
         return self.uses()
@@ -68,10 +68,12 @@ class Start:
     def _make_directories(self, device: KnownDevice) -> None:
         FileBlobs(self.disk, device.path, device.number, SystemRandom()).prepare()
 
-    def marks(self) -> set[tuple[int, Mark]]:
+    def marks(self) -> set[tuple[int, DeviceFlag]]:
         """What a process would see."""
-        marks = DeviceMarks(self.disk, self.places.marks)
-        return {(number, mark) for number in range(5) for mark in Mark if marks.has(number, mark)}
+        marks = DeviceFlags(self.disk, self.places.marks)
+        return {
+            (number, mark) for number in range(5) for mark in DeviceFlag if marks.has(number, mark)
+        }
 
 
 @pytest.fixture
@@ -102,7 +104,7 @@ def test_numbers_are_never_given_out_twice(start: Start) -> None:
     assert start("a", "b") == {1: "a", 2: "b"}
     shutil.rmtree(start.path("b"))
     assert start("a", "c") == {1: "a", 2: "b", 3: "c"}
-    assert start.marks() == {(2, Mark.LOST)}
+    assert start.marks() == {(2, DeviceFlag.LOST)}
     assert start("c", "b2", "a") == {1: "a", 2: "b", 3: "c", 4: "b2"}
 
 
@@ -125,7 +127,7 @@ def test_an_empty_mount_point_is_no_device(start: Start) -> None:
     (start.root / "b").mkdir()
 
     assert start("a", "b") == {1: "a", 2: "b"}
-    assert start.marks() == {(2, Mark.LOST)}
+    assert start.marks() == {(2, DeviceFlag.LOST)}
     assert list((start.root / "b").iterdir()) == []
 
 
@@ -217,7 +219,7 @@ def test_a_device_that_cannot_be_written_is_only_read(start: Start, fault: Fault
     start("a", "b")
     start.disk.faults[start.path("b")] = fault
     start("a", "b")
-    assert start.marks() == {(2, Mark.FAILED)}
+    assert start.marks() == {(2, DeviceFlag.FAILED)}
 
     del start.disk.faults[start.path("b")]
     start("a", "b")
@@ -311,7 +313,7 @@ def test_a_device_that_isnt_empty_is_lost_if_it_is_taken_away(start: Start) -> N
 
     start("one")
 
-    assert start.marks() == {(2, Mark.LOST), (3, Mark.LOST)}
+    assert start.marks() == {(2, DeviceFlag.LOST), (3, DeviceFlag.LOST)}
 
 
 def test_a_removed_device_may_come_back(start: Start) -> None:

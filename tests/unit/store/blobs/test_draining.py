@@ -17,7 +17,7 @@ from rucket.model.errors import (
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
 from rucket.store.blobs.device_blobs import DeviceBlobs
-from rucket.store.blobs.device_marks import DeviceMarks, Mark
+from rucket.store.blobs.device_marks import DeviceFlag, DeviceFlags
 from rucket.store.blobs.device_records import IDENTITY_NAME
 from rucket.store.blobs.draining import DeviceDrain
 from rucket.store.blobs.file_blobs import FileBlobs
@@ -48,7 +48,7 @@ class _Node:
         self.root = root
         self.paths = {number: str(root / f"device{number}") for number in range(4)}
         self.disk.free = dict.fromkeys(self.paths.values(), _GIB)
-        self.marks = DeviceMarks(self.disk, str(root / "marks"))
+        self.marks = DeviceFlags(self.disk, str(root / "marks"))
         self.bodies: dict[BlobId, bytes] = {}
         self.moved_bytes = self.left_count = 0
         self.devices = {number: self._device(number) for number in self.paths}
@@ -198,7 +198,7 @@ def test_another_device_that_takes_no_writes_is_no_obstacle(node: _Node, *, is_k
     node.end_writers()
     node.disk.faults[node.paths[2]] = Fault.READ_ONLY
     if is_known:
-        node.marks.put_up(2, Mark.FAILED, node.paths[2], "it is read-only")
+        node.marks.put_up(2, DeviceFlag.FAILED, node.paths[2], "it is read-only")
     blobs = node.blobs()
     drain = node.drain(blobs)
 
@@ -357,7 +357,7 @@ def test_without_room_elsewhere_nothing_is_lost(node: _Node) -> None:
     node.end_writers()
     blobs = node.blobs()
     for number in (0, 2, 3):
-        node.marks.put_up(number, Mark.FAILED, "x", "x")
+        node.marks.put_up(number, DeviceFlag.FAILED, "x", "x")
     with pytest.raises(DeviceUnavailableError):
         _pass(node.drain(blobs))
     node.marks.take_down_all()
@@ -386,7 +386,7 @@ def test_a_device_that_becomes_read_only_is_copied(node: _Node) -> None:
     node.disk.faults[node.paths[1]] = Fault.READ_ONLY
     with pytest.raises(DeviceError):
         _pass(drain)
-    assert node.marks.has(1, Mark.FAILED)
+    assert node.marks.has(1, DeviceFlag.FAILED)
     deleted = min(node.bodies)
     blobs.delete(deleted)
     del node.bodies[deleted]
@@ -406,7 +406,7 @@ def test_a_copy_stands_in_for_what_goes_bad_after_a_rescue(
     blob_id = node.put(size_bytes)
     node.end_writers()
     blobs = node.blobs()
-    node.marks.put_up(1, Mark.FAILED, "x", "x")
+    node.marks.put_up(1, DeviceFlag.FAILED, "x", "x")
     assert _rescue(node.rescue(blobs))
     reader = blobs.open(blob_id)
 

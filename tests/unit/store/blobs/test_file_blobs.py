@@ -14,7 +14,7 @@ from rucket.model.crc32c import crc32c
 from rucket.model.errors import CorruptionError, DeviceError, RucketError
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_file_format import BLOCK_SIZE_BYTES, encode_tail
-from rucket.store.blobs.blob_ids import PackedBirth, new_file_blob_id, packed_blob_id
+from rucket.store.blobs.blob_ids import PackedOrigin, new_file_blob_id, packed_blob_id
 from rucket.store.blobs.file_blobs import FileBlobs, FileBlobWriter
 
 if TYPE_CHECKING:
@@ -154,7 +154,7 @@ def test_blobs_are_listed_page_by_page_in_the_order_of_ids(tmp_path: Path) -> No
     new_ids = [_write(blobs, [b"x"])[0] for _ in range(20)]
     (tmp_path / "files/00/notes").write_text("not ours")
     foreign_ids = [new_file_blob_id(number % 4, SystemRandom()) for number in range(12)]
-    foreign_ids += [packed_blob_id(PackedBirth(7, bytes([n] * 6), 4096)) for n in range(5)]
+    foreign_ids += [packed_blob_id(PackedOrigin(7, bytes([n] * 6), 4096)) for n in range(5)]
     for blob_id in foreign_ids:
         path = _file(blobs, blob_id)
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -181,7 +181,7 @@ def test_packed_blobs_that_became_files_are_listed_in_the_order_of_ids(tmp_path:
     blobs = _prepared(tmp_path, 3)
     ids = [_write(blobs, [b"x"])[0] for _ in range(5)]
     for place in range(5):
-        birth = PackedBirth(3, bytes([255 - place * 50]) * 6, 4096)
+        birth = PackedOrigin(3, bytes([255 - place * 50]) * 6, 4096)
         packed_id = packed_blob_id(birth)
         writer = FileBlobWriter(OsDisk(), blobs.path(packed_id), packed_id, None)
         writer.write(b"x")

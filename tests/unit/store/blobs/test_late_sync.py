@@ -12,7 +12,7 @@ from rucket.model.errors import DeviceError, OperatingError
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system_threads import SystemThreads
 from rucket.store.blobs import late_sync
-from rucket.store.blobs.late_sync import LateSync, sync_in_time
+from rucket.store.blobs.late_sync import DeferredSync, sync_in_time
 from rucket.store.sync_strategy import SyncMode, SyncStrategy
 from tests.unit.fakes import FakeClock
 
@@ -64,11 +64,11 @@ class Place:
         self.sync_count = self.release_count = 0
 
     def sync(self) -> None:
-        """See `UnsyncedPlace.sync`."""
+        """See `UnsyncedReservation.sync`."""
         self.sync_count += 1
 
     def release(self) -> None:
-        """See `UnsyncedPlace.release`."""
+        """See `UnsyncedReservation.release`."""
         self.release_count += 1
 
 
@@ -79,7 +79,7 @@ class Process:
         self.device = Device()
         self.failures: list[OperatingError] = []
         self.clock = FakeClock()
-        self.late = LateSync(
+        self.late = DeferredSync(
             self.device,  # type: ignore[arg-type]
             strategy,
             self.clock,
@@ -185,7 +185,7 @@ def test_a_failed_sync_in_the_background_is_told() -> None:
     """Though nobody waits for it."""
     process = Process(_THRESHOLD)
     told = threading.Event()
-    process.late = LateSync(
+    process.late = DeferredSync(
         process.device,  # type: ignore[arg-type]
         _THRESHOLD,
         process.clock,

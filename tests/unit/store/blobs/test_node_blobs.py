@@ -13,8 +13,8 @@ from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import DeviceError, DeviceUnavailableError, StorageFullError
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_ids import new_file_blob_id
-from rucket.store.blobs.device_marks import DeviceMarks, Mark
-from rucket.store.blobs.device_preparation import DevicePlaces, NodeOfDevices, prepare_devices
+from rucket.store.blobs.device_marks import DeviceFlag, DeviceFlags
+from rucket.store.blobs.device_preparation import DeviceOwner, DevicePaths, prepare_devices
 from rucket.store.blobs.file_blobs import FileBlobs
 from rucket.store.blobs.node_blobs import COPIES_LEAVE_BYTES, BlobDevice, NodeBlobs
 from tests.simulator.breakable_disk import BreakableDisk, Fault
@@ -38,8 +38,8 @@ class Devices:
         self.silence_s: dict[int, float] = {}
         self.marks_directory = str(root / "data/marks")
         (root / "data").mkdir()
-        places = DevicePlaces(str(root / "data"), str(root / "devices.json"), self.marks_directory)
-        node = NodeOfDevices("node", self._make_directories)
+        places = DevicePaths(str(root / "data"), str(root / "devices.json"), self.marks_directory)
+        node = DeviceOwner("node", self._make_directories)
         prepare_devices(self.disk, places, node, list(self.paths.values()), SystemRandom())
 
     def _make_directories(self, device: KnownDevice) -> None:
@@ -61,7 +61,7 @@ class Devices:
             )
             for number, path in self.paths.items()
         ]
-        marks = DeviceMarks(self.disk, self.marks_directory)
+        marks = DeviceFlags(self.disk, self.marks_directory)
         return NodeBlobs(
             devices,
             self.disk,
@@ -213,7 +213,7 @@ def test_blobs_of_a_lost_device_are_unavailable_and_not_missing(devices: Devices
     assert {blobs.device_of(_write(blobs)) for _ in range(20)} == {1, 3}
     assert there[2] not in {blob_id for blob_id, _ in blobs.list_ids(None, 1000)}
     blobs.delete(there[2])
-    assert DeviceMarks(devices.disk, devices.marks_directory).has(2, Mark.LOST)
+    assert DeviceFlags(devices.disk, devices.marks_directory).has(2, DeviceFlag.LOST)
 
 
 def test_a_blob_missing_from_a_device_that_is_there_is_missing(devices: Devices) -> None:
@@ -224,7 +224,7 @@ def test_a_blob_missing_from_a_device_that_is_there_is_missing(devices: Devices)
         blobs.open(new_file_blob_id(2, FakeRandom()))
     with pytest.raises(FileNotFoundError):
         blobs.open(new_file_blob_id(99, FakeRandom()))
-    assert not DeviceMarks(devices.disk, devices.marks_directory).has(2, Mark.LOST)
+    assert not DeviceFlags(devices.disk, devices.marks_directory).has(2, DeviceFlag.LOST)
 
 
 def test_an_unreadable_blob_does_not_lose_its_device(devices: Devices) -> None:
@@ -236,7 +236,7 @@ def test_an_unreadable_blob_does_not_lose_its_device(devices: Devices) -> None:
     with pytest.raises(DeviceError) as raised:
         blobs.open(there[2])
     assert not isinstance(raised.value, DeviceUnavailableError)
-    assert not DeviceMarks(devices.disk, devices.marks_directory).has(2, Mark.LOST)
+    assert not DeviceFlags(devices.disk, devices.marks_directory).has(2, DeviceFlag.LOST)
 
 
 def test_a_process_without_file_descriptors_fails_no_device(devices: Devices) -> None:

@@ -7,7 +7,7 @@ from collections import Counter
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from rucket.store.blobs.placement import ROOM_MARGIN_BYTES, Candidate, choose_device
+from rucket.store.blobs.placement import SPACE_MARGIN_BYTES, Candidate, choose_device
 from tests.unit.fakes import FakeRandom
 
 _GIB = 1 << 30
@@ -59,7 +59,7 @@ def test_a_device_without_room_is_left_out(free: list[int], size_bytes: int) -> 
 
     chosen = choose_device(candidates, size_bytes, FakeRandom())
 
-    if max(free) >= size_bytes + ROOM_MARGIN_BYTES:
-        assert chosen.free_bytes >= size_bytes + ROOM_MARGIN_BYTES
+    if max(free) >= size_bytes + SPACE_MARGIN_BYTES:
+        assert chosen.free_bytes >= size_bytes + SPACE_MARGIN_BYTES
     else:
         assert chosen.free_bytes == max(free)

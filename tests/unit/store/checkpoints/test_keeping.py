@@ -22,7 +22,7 @@ from rucket.store.checkpoints.files import (
     verify_checkpoint,
     write_checkpoint,
 )
-from rucket.store.checkpoints.keeping import CheckpointKeeper, LogNeededByCheckpoints
+from rucket.store.checkpoints.keeping import CheckpointKeeper, CheckpointLogRetention
 from rucket.store.index.sqlite_index import SqliteIndex
 from rucket.store.rebuilding import load_checkpoint, replay_entries
 from tests.storage.checkpoints import all_rows_of
@@ -82,7 +82,7 @@ def test_a_checkpoint_that_was_ended_leaves_nothing(tmp_path: Path) -> None:
 
 def test_two_checkpoints_are_kept_and_the_log_behind_the_older(tmp_path: Path) -> None:
     """While there aren't two, all of the log is."""
-    needed = LogNeededByCheckpoints(OsDisk(), str(tmp_path))
+    needed = CheckpointLogRetention(OsDisk(), str(tmp_path))
     seen = [needed.first_needed()]
     for position in (10, 20, 30, 40):
         CheckpointKeeper(OsDisk(), str(tmp_path), _index(position)).take()

@@ -13,10 +13,10 @@ from hypothesis import strategies as st
 
 from rucket.disk.os_disk import OsDisk
 from rucket.ports.index import Table
-from rucket.store.index.caching_reader import RememberingReader
-from rucket.store.index.row_stamps import SIZE_BYTES, RowStamps
+from rucket.store.index.caching_reader import CachingIndexReader
+from rucket.store.index.row_stamps import SIZE_BYTES, RowVersions
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
-from rucket.store.index.stamping_index import StampingIndex
+from rucket.store.index.stamping_index import ChangeTrackingIndex
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -35,12 +35,12 @@ class _Node:
         self.path = str(directory / "index.db")
         self.memory = bytearray(SIZE_BYTES)
         self.sqlite = SqliteIndex(self.path, OsDisk())
-        self.index = StampingIndex(self.sqlite, RowStamps(self.memory))
+        self.index = ChangeTrackingIndex(self.sqlite, RowVersions(self.memory))
         self.opened: list[SqliteIndexReader] = []
 
-    def gateway(self, size_bytes_max: int = 1 << 20) -> RememberingReader:
+    def gateway(self, size_bytes_max: int = 1 << 20) -> CachingIndexReader:
         self.opened.append(SqliteIndexReader(self.path))
-        return RememberingReader(self.opened[-1], RowStamps(self.memory), size_bytes_max)
+        return CachingIndexReader(self.opened[-1], RowVersions(self.memory), size_bytes_max)
 
     def put(self, key: bytes, value: bytes, attachment: bytes = b"") -> None:
         with self.index.transaction() as transaction:
@@ -83,7 +83,7 @@ class _GivenUpError(Exception):
 
 def _change(node: _Node, what: str, table: Table, key: bytes, value: bytes) -> None:
     if what == "restart":
-        node.index = StampingIndex(node.sqlite, RowStamps(node.memory))
+        node.index = ChangeTrackingIndex(node.sqlite, RowVersions(node.memory))
         return
     with suppress(_GivenUpError), node.index.transaction() as transaction:
         if what == "delete":

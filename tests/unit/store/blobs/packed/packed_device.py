@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from rucket.model.names import BlobId
     from rucket.ports.disk import Disk
-    from rucket.store.blobs.late_sync import LateSync
+    from rucket.store.blobs.late_sync import DeferredSync
 
 SEGMENT_SIZE_BYTES = 64 * 1024
 
@@ -56,7 +56,7 @@ class PackedDevice:
         self.blobs = self.start()
         self.blobs.prepare()
 
-    def start(self, late: LateSync | None = None) -> PackedBlobs:
+    def start(self, late: DeferredSync | None = None) -> PackedBlobs:
         """What another process has of it."""
         ports = WriterPorts(self._disk, SystemRandom(), SystemThreads())
         return PackedBlobs(

@@ -17,11 +17,11 @@ from rucket.runtime.system_threads import SystemThreads
 from rucket.store.blobs.blob_file_format import BLOCK_SIZE_BYTES
 from rucket.store.blobs.blob_ids import (
     RECORD_ALIGNMENT_BYTES,
-    PackedBirth,
+    PackedOrigin,
     birth_of,
     new_file_blob_id,
 )
-from rucket.store.blobs.late_sync import LateSync
+from rucket.store.blobs.late_sync import DeferredSync
 from rucket.store.blobs.packed.segment_format import RecordHeader, encode_record_header
 from rucket.store.sync_strategy import SyncMode, SyncStrategy
 from tests.simulator.breakable_disk import BreakableDisk, Fault
@@ -51,9 +51,9 @@ def shared(tmp_path_factory: pytest.TempPathFactory) -> PackedDevice:
     return PackedDevice(tmp_path_factory.mktemp("packed"))
 
 
-def _birth(blob_id: BlobId) -> PackedBirth:
+def _birth(blob_id: BlobId) -> PackedOrigin:
     birth = birth_of(blob_id)
-    assert isinstance(birth, PackedBirth)
+    assert isinstance(birth, PackedOrigin)
     return birth
 
 
@@ -188,7 +188,7 @@ def test_nor_does_it_where_blobs_are_synced_later(device: PackedDevice) -> None:
     """A client may go away at that moment. Others have written to its segment, and filled it."""
     failures: list[OperatingError] = []
     clock, never = SystemClock(), SyncStrategy(SyncMode.NEVER)
-    late = LateSync(OsDisk(), never, clock, SystemThreads(), failures.append)
+    late = DeferredSync(OsDisk(), never, clock, SystemThreads(), failures.append)
     blobs = device.start(late)
     writer = blobs.create(5)
     writer.write(b"bytes")

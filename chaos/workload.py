@@ -207,7 +207,7 @@ class Clients:
     def _run(self, course: Callable[[], None]) -> None:
         try:
             course()
-        except Exception as error:  # noqa: BLE001 - `check` raises it where somebody hears of it
+        except Exception as error:  # noqa: BLE001 - `check` re-raises it in the main thread
             self._failures.append(error)
 
     def read_all(self, client: S3Client, bucket: str, load: Load) -> None:

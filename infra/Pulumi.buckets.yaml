@@ -1,6 +1,6 @@
 # yaml-language-server: $schema=../docs/stack.schema.json
-# One region whose buckets are configured in full. What stands under a bucket's settings are the
-# documents of S3's API, as `aws s3api put-bucket-…` takes them, in YAML.
+# One region with fully configured buckets. Each bucket setting is the S3 API document that
+# `aws s3api put-bucket-…` takes, written in YAML.
 config:
   rucket:topology:
     data: delete
@@ -12,7 +12,7 @@ config:
         users:
           - {name: alice, display_name: Alice}
         buckets:
-          # A website, http://site.s3-website.localhost:9040, that pages of example.com may read, too.
+          # A website at http://site.s3-website.localhost:9040, with CORS access for example.com.
           - name: site
             force_destroy: true
             policy:
@@ -30,7 +30,7 @@ config:
                 - AllowedOrigins: ["https://example.com"]
                   AllowedMethods: [GET, HEAD]
             tags: {team: web}
-          # Nobody can change a report for a month; versions that are no longer shown go after a year.
+          # Reports are locked for a month. Noncurrent versions expire after a year.
           - name: reports
             force_destroy: true
             versioning: Enabled
@@ -45,7 +45,7 @@ config:
                   NoncurrentVersionExpiration: {NoncurrentDays: 365}
                   AbortIncompleteMultipartUpload: {DaysAfterInitiation: 7}
             public_access_block: {BlockPublicAcls: true, BlockPublicPolicy: true}
-          # Alice, who doesn't own it, writes here; what she writes is the owner's.
+          # Alice can upload to this bucket, and the bucket's owner owns her uploads.
           - name: inbox
             force_destroy: true
             ownership: BucketOwnerEnforced

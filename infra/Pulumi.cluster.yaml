@@ -1,12 +1,12 @@
 # yaml-language-server: $schema=../docs/stack.schema.json
-# One region of three nodes, with a bucket and a user in it.
+# A three-node cluster with a bucket and a user.
 config:
   rucket:topology:
     data: delete
     regions:
       - name: home
         s3_region: us-east-1
-        nodes: # members talk to each other at the two ports above these, 9052 and 9053 for home-1
+        nodes: # cluster traffic uses the next two ports, such as 9052 and 9053 for home-1
           - {name: home-1, port: 9050, metrics_port: 9051}
           - {name: home-2, port: 9060, metrics_port: 9061}
           - {name: home-3, port: 9070, metrics_port: 9071}

@@ -1,11 +1,11 @@
 # yaml-language-server: $schema=../docs/stack.schema.json
-# Two regions that replicate, of three nodes each, on six hosts that are reached by SSH.
+# Two replicating regions of three nodes each, on six hosts that are managed over SSH.
 config:
   rucket:topology:
     substrate: hosts
     data: keep # what `down` does with the objects: keep or delete
-    replicate: true # what is written to one region is read in the other
-    hosts: # an address is where clients, other regions and SSH reach a host
+    replicate: true # replicate buckets, objects and users between the regions
+    hosts: # clients, other regions and SSH connect to a host's address
       - {name: eu-a, address: 10.0.0.11, location: zone=a}
       - {name: eu-b, address: 10.0.0.12, location: zone=b}
       - {name: eu-c, address: 10.0.0.13, location: zone=c}
@@ -15,7 +15,7 @@ config:
     regions:
       - name: eu
         s3_region: eu-central-1
-        nodes: # each at ports 9000 to 9004
+        nodes: # each node uses ports 9000 to 9004
           - {name: eu-1, host: eu-a}
           - {name: eu-2, host: eu-b}
           - {name: eu-3, host: eu-c}

@@ -1,12 +1,12 @@
 # yaml-language-server: $schema=../docs/stack.schema.json
-# Two regions that replicate, of three pods each, in two namespaces of the Kubernetes that kubectl uses.
+# Two replicating regions of three pods each, in two namespaces of kubectl's current cluster.
 config:
   rucket:topology:
     substrate: kubernetes
     image: registry.example.com/rucket:0.2.0 # build it with `rucketctl image`, and push it
     start_timeout_s: 600
     data: keep # what `down` does with the volumes: keep or delete
-    replicate: true # what is written to one region is read in the other
+    replicate: true # replicate buckets, objects and users between the regions
     regions:
       - name: eu
         s3_region: eu-central-1

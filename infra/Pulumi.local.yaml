@@ -1,10 +1,10 @@
 # yaml-language-server: $schema=../docs/stack.schema.json
-# Two regions on this machine that replicate: what is written to one is read in the other.
+# Two replicating regions on this machine.
 config:
   rucket:topology:
     data: keep # what `down` does with the objects: keep or delete
-    replicate: true # regions reach each other at 9004 and 9014
-    endpoint: {port: 9008} # leads to the first region that is well
+    replicate: true # replication uses ports 9004 and 9014
+    endpoint: {port: 9008} # a load balancer that routes to the first healthy region
     regions:
       - name: eu
         s3_region: eu-central-1

@@ -1,5 +1,5 @@
 # yaml-language-server: $schema=../docs/stack.schema.json
-# One region with a bucket and a user in it, and nothing left behind when it is destroyed.
+# A single server with a bucket and a user. Destroying the stack deletes its data.
 config:
   rucket:topology:
     data: delete

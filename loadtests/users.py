@@ -83,7 +83,7 @@ class S3User(User):
         result = None
         try:
             result = send()
-        except Exception as caught:  # noqa: BLE001 - Locust would log it, and count nothing
+        except Exception as caught:  # noqa: BLE001 - Locust would log it without counting it
             error = caught
         duration_ms = (time.perf_counter() - started_s) * _MS_PER_S
         self.environment.events.request.fire(

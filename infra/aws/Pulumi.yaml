@@ -6,7 +6,7 @@ runtime:
     virtualenv: ../../.venv
 main: .
 options:
-  # Every up and preview looks first at what really runs, so that it heals what died.
+  # Refresh before every `up` and `preview`, so that `up` restarts nodes that have died.
   refresh: always
 plugins:
   providers:

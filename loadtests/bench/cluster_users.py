@@ -115,7 +115,7 @@ class ClusterUsers:
                     return
                 user.write_and_read(turn)
                 time.sleep(THINKING_S)
-        except Exception as error:  # noqa: BLE001 -- `await_each` raises it where it is heard
+        except Exception as error:  # noqa: BLE001 -- `await_each` re-raises it
             self._errors.append(error)
         finally:
             user.close()

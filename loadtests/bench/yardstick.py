@@ -55,7 +55,7 @@ def yardstick_meanwhile() -> Iterator[list[float]]:
 
 def _print_again_and_again() -> None:
     while True:
-        print(_once_s(), flush=True)  # noqa: T201 -- that is how the other process hears of it
+        print(_once_s(), flush=True)  # noqa: T201 -- the parent process reads this
         time.sleep(PAUSE_S)
 
 

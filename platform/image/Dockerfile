@@ -1,20 +1,20 @@
-# Copies what was made outside: no RUN, so that building needs no network and no emulator.
+# This file only copies prepared files. Without RUN, the build needs no network or emulator.
 # `make image` prepares the context (dist/image) and builds it.
 ARG BASE=python:3.11-slim
 FROM ${BASE}
 
-# Dependencies first: a new Rucket replaces the small layer only.
+# Dependencies come first, so that a new Rucket version replaces only a small layer.
 COPY site /opt/rucket/site
 COPY app /opt/rucket/app
 COPY rucket.toml /etc/rucket/rucket.toml
 COPY rucket /usr/local/bin/rucket
-# A new volume takes its owner from here.
+# A new volume inherits its owner from this directory.
 COPY --chown=10001:10001 data /data
 
 ENV PYTHONPATH=/opt/rucket/app:/opt/rucket/site \
     PYTHONDONTWRITEBYTECODE=1 \
     PYTHONUNBUFFERED=1
-# A number, so that an orchestrator can see that it isn't root.
+# A numeric user lets an orchestrator verify that the container does not run as root.
 USER 10001:10001
 WORKDIR /
 VOLUME /data
@@ -25,7 +25,7 @@ HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 \
 ENTRYPOINT ["rucket"]
 CMD ["serve"]
 
-# Last: they differ from build to build.
+# These arguments come last, because they change with every build.
 ARG VERSION
 ARG REVISION
 LABEL org.opencontainers.image.title="Rucket" \

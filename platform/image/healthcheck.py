@@ -44,14 +44,14 @@ def main() -> int:
             connection.sendall(_REQUEST)
             status_line = connection.recv(64).split(b"\r\n", 1)[0]
     except (OSError, ValueError) as error:
-        print(f"{host}:{port}: {error}")  # noqa: T201 -- the engine keeps it
+        print(f"{host}:{port}: {error}")  # noqa: T201 -- the engine records this output
         return 1
     print(status_line.decode("latin-1"))  # noqa: T201
     return 0 if status_line.split(b" ")[1:2] == [b"200"] else 1
 
 
 def _in_tls(plain: socket.socket) -> socket.socket:
-    import ssl  # noqa: PLC0415 -- takes longer than all the rest, and is seldom needed
+    import ssl  # noqa: PLC0415 -- slow to import and rarely needed
 
     # Skip certificate verification, because this connection never leaves the container.
     return ssl._create_unverified_context().wrap_socket(plain)  # noqa: SLF001

@@ -1,4 +1,4 @@
-# What takes long, by the hour: see alerts_test.yaml.
+# Tests for slow alerts, with hourly samples. See alerts_test.yaml.
 
 rule_files: [alerts.yaml]
 evaluation_interval: 1h

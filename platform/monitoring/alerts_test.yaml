@@ -1,7 +1,7 @@
-# Each alert fires in the state that it is for, and is quiet before and after: make monitoring-test
+# Tests that each alert fires in its failure state and at no other time. Run `make monitoring-test`.
 #
-# Each fleet is well for an hour, unwell for two, and well again. `1x59` is 60 minutes of 1; `_` is no
-# value.
+# Each fleet is healthy for an hour, unhealthy for two hours, and then healthy again. `1x59` means
+# 60 minutes of the value 1, and `_` is a missing sample.
 
 rule_files: [alerts.yaml]
 evaluation_interval: 1m

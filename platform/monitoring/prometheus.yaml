@@ -1,5 +1,5 @@
-# An example for Prometheus: `promtool check config platform/monitoring/prometheus.yaml` reads it, too.
-# Each node is a target of its own. The rules and dashboards need the job `rucket` and both labels.
+# An example configuration. Validate it with `promtool check config platform/monitoring/prometheus.yaml`.
+# Each node is a separate target. The rules and dashboards need the job `rucket` and both labels.
 
 global:
   scrape_interval: 15s
@@ -10,7 +10,7 @@ rule_files: [alerts.yaml]
 scrape_configs:
   - job_name: rucket
     static_configs:
-      - targets: ["10.0.0.1:9001"] # the port of [metrics], by default the one above S3's
+      - targets: ["10.0.0.1:9001"] # the [metrics] port, which defaults to the S3 port plus 1
         labels: {region: eu-central-1, node: node-1} # server.region and cluster.node_id
       - targets: ["10.0.0.2:9001"]
         labels: {region: eu-central-1, node: node-2}

@@ -55,7 +55,7 @@ def run_command(parser: argparse.ArgumentParser, arguments: Sequence[str] | None
     except OSError as error:
         _tell(f"error: this machine refused: {error}")
         return ExitCode.UNJUDGED
-    except Exception:  # noqa: BLE001 -- Python's own exit code 1 would read as "judged, and failed"
+    except Exception:  # noqa: BLE001 -- Python's exit code 1 would look like a failed check
         traceback.print_exc()
         _tell("error: the kit itself has failed, see above; nothing was judged")
         return ExitCode.UNJUDGED

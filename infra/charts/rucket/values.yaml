@@ -1,17 +1,17 @@
-# Each value is described here; values.schema.json refuses misspelt ones.
+# This file documents every value. values.schema.json rejects unknown keys.
 
 # For a parent chart with `condition: rucket.enabled`. This chart does not read the value itself.
 enabled: true
 # Shared with a parent chart. This chart reads only `global.imagePullSecrets`.
 global: {}
 
-# 1 is a single server, 3 and more are a cluster. Objects are moved before pods go.
+# Use 1 for a single server, or 3 or more for a cluster. Nodes are drained before their pods are removed.
 replicaCount: 3
 
 image:
-  repository: rucket # made by `make image`; push it to a registry that your nodes reach
-  tag: "" # the chart's appVersion
-  digest: "" # sha256:…, in place of the tag
+  repository: rucket # build it with `make image`, and push it to a registry that your nodes can reach
+  tag: "" # defaults to the chart's appVersion
+  digest: "" # sha256:…, which overrides the tag
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
@@ -20,9 +20,9 @@ fullnameOverride: ""
 clusterDomain: cluster.local
 commonLabels: {} # for all objects and pods, except volume claims and extraObjects
 
-# Credentials of the root user, and what nodes know each other by. What is left out is generated at the
-# first install and kept in the Secret, also when the release is uninstalled. Tools that render the chart
-# without asking Kubernetes, such as Argo CD, would generate it each time: name a Secret of yours there.
+# The root credentials and the cluster secret. Omitted values are generated at the first install and stored
+# in a Secret that survives an uninstall. Tools that render the chart without access to Kubernetes, such as
+# Argo CD, would generate new values each time, so set `existingSecret` with those tools.
 auth:
   # keys: access_key, secret_key, cluster_secret (32 or more characters), and region_secret with `geo`
   existingSecret: ""
@@ -30,10 +30,10 @@ auth:
   secretKey: ""
   clusterSecret: ""
 
-# What clients sign for (server.region)
+# The region name that clients sign requests for (server.region)
 region: us-east-1
 
-# More sections of rucket.toml, by their names there: docs/settings.md
+# Additional sections of rucket.toml. See docs/settings.md.
 settings: {}
 #  cluster: {placement: zone-aware}
 #  server: {workers: 4}
@@ -42,84 +42,84 @@ settings: {}
 nodeSettings: {}
 #  "2": {cluster: {weight: 2}}
 
-# Environment variables: settings that are secrets, such as RUCKET__STORAGE__ENCRYPTION__MASTER_KEY
+# Environment variables for secret settings, such as RUCKET__STORAGE__ENCRYPTION__MASTER_KEY
 extraEnv: []
 extraEnvFrom: []
 
-# Files that settings name, such as a `ca_file`, in the pods of the store
+# Volumes for files that the settings refer to, such as a `ca_file`
 extraVolumes: []
 extraVolumeMounts: []
 
-# More containers in the pods of the store, and more objects in the release. They are rendered as templates.
+# Additional containers for the server pods, and additional objects for the release. They are rendered as templates.
 sidecars: []
 extraInitContainers: []
 extraObjects: []
 
-# Backups of the whole store by schedule: docs/operations/backup.md. Other keys of [backup] go into `settings`.
+# Scheduled backups. See docs/operations/backup.md. Put other keys of [backup] in `settings`.
 backup:
   target: "" # s3://BUCKET/PREFIX, or a directory such as /backup
   interval: 24h
   keep: 7
-  url: "" # of the other store's S3 endpoint
-  region: us-east-1 # what requests to it are signed for
-  existingSecret: "" # access_key and secret_key of a user there
-  existingClaim: "" # for a directory: a volume that all pods can write to (ReadWriteMany), mounted there
+  url: "" # the S3 endpoint of the backup store
+  region: us-east-1 # the region name of the backup store
+  existingSecret: "" # keys: access_key and secret_key for the backup store
+  existingClaim: "" # a ReadWriteMany claim to mount at `target`, if that is a directory
 
-# Traces of requests, by OpenTelemetry: docs/operations/monitoring.md#traces
+# Request tracing with OpenTelemetry. See docs/operations/monitoring.md#traces
 tracing:
-  url: "" # of a collector that takes OTLP over HTTP: http://collector.monitoring.svc:4318
-  sampleRatio: 0.01 # of the requests that come without a trace
+  url: "" # an OTLP/HTTP collector, such as http://collector.monitoring.svc:4318
+  sampleRatio: 0.01 # the fraction to sample of requests that arrive without a trace context
   existingSecret: "" # `headers` for the collector: ["authorization: Bearer …"]
 
-# Keys that objects are encrypted under: docs/operations/encryption.md
+# Encryption at rest. See docs/operations/encryption.md.
 encryption:
-  existingSecret: "" # master_key, and where it has been changed, previous_keys: ["…"]
-  enabled: false # every new object; else those that clients ask for
+  existingSecret: "" # keys: master_key and, after a key rotation, previous_keys: ["…"]
+  enabled: false # true encrypts every new object, and false only when clients request it
 
 persistence:
-  size: 100Gi # may be raised at any time, where the storage class allows it
-  storageClass: "" # the cluster's default
+  size: 100Gi # can be increased at any time if the storage class allows expansion
+  storageClass: "" # defaults to the cluster's default storage class
   accessModes: [ReadWriteOnce]
   whenDeleted: Retain # or Delete: what `helm uninstall` does with the volumes, and with a generated Secret
   annotations: {}
   existingClaim: "" # the data volume of a single server, in place of a new claim
-  # More volumes for each pod, which store blobs: docs/operations/devices.md
+  # Additional blob volumes for each pod. See docs/operations/devices.md.
   devices: []
   #  - {name: disk1, size: 2Ti, storageClass: hdd, weight: 1, storageClasses: [STANDARD_IA], draining: false}
   weight: 1 # the data volume's share of new blobs if there are devices; 0 keeps it for metadata
 
 # The zone and the name of the Kubernetes node become the pod's failure domain (cluster.location). Reading
-# the zone takes a ClusterRole that may get nodes; with `false` only the name is used.
+# the zone requires a ClusterRole that can get nodes. With `false`, only the name is used.
 zones: true
 
 tls:
-  existingSecret: "" # of type kubernetes.io/tls; the names that it has to have are in deploy-kubernetes.md
+  existingSecret: "" # a kubernetes.io/tls Secret. deploy-kubernetes.md lists the required names.
 
 service:
   type: ClusterIP
   port: 80
   nodePort: null
   loadBalancerClass: ""
-  loadBalancerSourceRanges: [] # the clients that a load balancer lets in: [192.0.2.0/24]
-  externalTrafficPolicy: "" # Local keeps the addresses of clients, which policies may ask for
+  loadBalancerSourceRanges: [] # the client networks that a load balancer admits, such as [192.0.2.0/24]
+  externalTrafficPolicy: "" # Local preserves client addresses, which policy conditions may need
   annotations: {}
 
 ingress:
   enabled: false
   className: ""
-  annotations: {} # raise the limit on bodies: nginx.ingress.kubernetes.io/proxy-body-size: "0"
+  annotations: {} # raise the body size limit, for example with nginx.ingress.kubernetes.io/proxy-body-size: "0"
   hosts: [s3.example.com]
   tls: []
   #  - {secretName: s3-tls, hosts: [s3.example.com]}
 
-# Other regions that hold the same objects: docs/operations/regions.md
+# Replication between regions. See docs/operations/regions.md.
 geo:
-  regions: [] # one address for each, this one's included: [eu-central-1=10.96.0.50:9004, …]
+  regions: [] # the address of every region, including this region: [eu-central-1=10.96.0.50:9004, …]
   secret: "" # 32 or more characters, the same in all regions
-  leaving: false # refuses clients, so that the others get the last that the region has before it goes
+  leaving: false # refuse clients, so that the region can finish replicating before it is removed
   service:
     type: ClusterIP
-    clusterIP: "" # the address in `regions`, for regions in the same Kubernetes
+    clusterIP: "" # this region's address in `regions`, if all regions share a Kubernetes cluster
     loadBalancerIP: ""
     annotations: {}
 
@@ -129,18 +129,18 @@ metrics:
     interval: 15s
     labels: {}
   prometheusRule:
-    enabled: false # the alerts of docs/operations/monitoring.md; one release is enough for all
+    enabled: false # the alerts in docs/operations/monitoring.md. Enable in only one release.
     labels: {}
     runbookBaseUrl: "" # the URL of the repository's files; turns the runbook of each alert into a link
   dashboards:
-    enabled: false # for Grafana, in a ConfigMap that its sidecar finds; one release is enough for all
+    enabled: false # a ConfigMap for Grafana's dashboard sidecar. Enable in only one release.
     labels: {grafana_dashboard: "1"}
     annotations: {} # such as the folder: {grafana_folder: Rucket}
 
-# Lets only the pods of this release reach the ports between nodes.
+# Restricts the node-to-node ports to the pods of this release.
 networkPolicy:
   enabled: false
-  metricsFrom: [] # who may read metrics, as peers of a NetworkPolicy; everybody if empty
+  metricsFrom: [] # the NetworkPolicy peers that may scrape metrics. Empty allows all.
 
 resources: {}
 #  requests: {cpu: "1", memory: 1Gi}
@@ -174,7 +174,7 @@ affinity: {}
 # Keeps pods on different machines: soft, hard (a pod stays Pending otherwise) or none.
 # `affinity.podAntiAffinity` replaces this rule.
 podAntiAffinity: soft
-# By default pods are spread over zones and Kubernetes nodes, as evenly as can be.
+# By default, pods are spread as evenly as possible over zones and Kubernetes nodes.
 topologySpreadConstraints: []
 terminationGracePeriodSeconds: 30
 
@@ -192,11 +192,11 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 
-startupProbe: {periodSeconds: 5, failureThreshold: 720} # an hour, in which an index may be rebuilt
+startupProbe: {periodSeconds: 5, failureThreshold: 720} # allows an hour for an index rebuild
 livenessProbe: {periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
 readinessProbe: {periodSeconds: 5, timeoutSeconds: 6, failureThreshold: 2}
 
 # The jobs that prepare an upgrade or a rollback, and `helm test`
 hooks:
-  timeoutSeconds: 86400 # for moving objects; `helm upgrade --timeout` has to be as long
+  timeoutSeconds: 86400 # the time limit for moving data. Set `helm upgrade --timeout` to match.
   resources: {}

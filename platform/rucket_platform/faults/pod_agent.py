@@ -53,7 +53,7 @@ def main(action: str, lasts_s: str, claim_bytes: str = "0") -> None:
             fault.enter_context(_without_routes())
         else:
             fault.enter_context(_full_volume(int(claim_bytes)))
-        print(BROKEN, flush=True)  # noqa: T201 -- the answer to the caller
+        print(BROKEN, flush=True)  # noqa: T201 -- the response to the caller
         select.select([sys.stdin], [], [], float(lasts_s))
 
 

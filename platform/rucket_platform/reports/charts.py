@@ -84,7 +84,7 @@ def drawn(chart: Chart) -> str:
 
 def _scale(
     values: Sequence[float | str | None],
-    is_logarithmic: bool,  # noqa: FBT001 -- what it is about
+    is_logarithmic: bool,  # noqa: FBT001 -- the only option
 ) -> dict[str, object]:
     """Return the options for a logarithmic axis, with ticks that suit its range.
 

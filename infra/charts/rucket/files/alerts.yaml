@@ -1,9 +1,9 @@
-# Rules for Prometheus: one alert for each state that wants a person. They take the labels `region`
-# and `node` of each target from prometheus.yaml. Where a metric has a label of that name itself,
-# Prometheus calls the metric's own `exported_region` and `exported_node`: the one that is spoken of.
+# Prometheus alerting rules for every state that needs an operator. The rules use the target labels
+# `region` and `node` from prometheus.yaml. If a metric has its own label with such a name, Prometheus
+# renames it to `exported_region` or `exported_node`. That label identifies the peer concerned.
 #
-# `critical`: data or service is lost now. `warning`: it will be, if nothing is done.
-# `runbook` names a section of this repository. alerts_test.yaml tries each: make monitoring-test
+# `critical` means that data or service is being lost. `warning` means that it will be without action.
+# `runbook` names a section of the manual. Run `make monitoring-test` to test the rules.
 
 groups:
   - name: rucket-servers
@@ -50,7 +50,7 @@ groups:
           description: It ends again and again, or doesn't start. The server's log says why.
           runbook: docs/operations/troubleshooting.md#it-runs-and-says
       - alert: RucketInternalErrors
-        # The second half finds the first error of a server: a series that begins at 1 doesn't increase.
+        # The second half catches a server's first error, because a series that starts at 1 shows no increase.
         expr: |
           increase(rucket_errors_total{code="InternalError"}[10m]) > 0
           or
@@ -89,7 +89,7 @@ groups:
           description: It doesn't answer, so that what is on it can't be read. dmesg may say why.
           runbook: docs/operations/devices.md#when-a-device-fails
       - alert: RucketDeviceNearlyFull
-        # From 85 % on, a node doesn't take the copies of one that is away (cluster.repair_fill_max).
+        # Above 85% usage, a node does not take over the replicas of a failed node (cluster.repair_fill_max).
         expr: |
           rucket_storage_device_free_bytes
             / (rucket_storage_device_free_bytes + rucket_storage_device_used_bytes) < 0.15
@@ -137,8 +137,8 @@ groups:
           description: The scrubber found stored data damaged. The server's log names it.
           runbook: docs/operations/integrity.md#when-something-is-found
       - alert: RucketScrubLate
-        # Two cycles of 7 days. Of another storage.scrub.cycle_days, put twice that here. 0 is a server
-        # that never ended one.
+        # Two scrub cycles of 7 days. If you change storage.scrub.cycle_days, use twice that value here.
+        # A timestamp of 0 means that the server has never completed a cycle.
         expr: |
           time() - rucket_scrub_last_cycle_completed_timestamp_seconds > 14 * 86400
             and (

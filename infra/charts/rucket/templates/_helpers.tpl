@@ -132,7 +132,7 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- $_ := set $settings "tracing" (dict "url" .url "sample_ratio" .sampleRatio) -}}
 {{- end -}}
 {{- end -}}
-{{- /* What values of an earlier release lack is nil here: the server has its own default. */ -}}
+{{- /* Values that an earlier release lacks are nil here, so the server uses its default. */ -}}
 {{- range $section := $settings -}}
 {{- range $key, $value := $section -}}
 {{- if kindIs "invalid" $value -}}

@@ -17,7 +17,7 @@ spec:
   endpoints:
     - port: metrics
       interval: {{ .Values.metrics.serviceMonitor.interval }}
-      # The alerts and dashboards go by these labels.
+      # The alerts and dashboards depend on these labels.
       relabelings:
         - {targetLabel: job, replacement: rucket}
         - {targetLabel: region, replacement: {{ .Values.region | quote }}}

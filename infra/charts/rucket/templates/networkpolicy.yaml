@@ -9,7 +9,7 @@ spec:
     matchLabels: {{- include "rucket.selector" . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
-    - ports: # clients, and other regions, which prove who they are
+    - ports: # clients and other regions, which authenticate themselves
         - {port: s3}
         {{- if .Values.geo.regions }}
         - {port: region}

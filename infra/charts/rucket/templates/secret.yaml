@@ -8,7 +8,7 @@ metadata:
   labels: {{- include "rucket.labels" . | nindent 4 }}
   {{- if eq .Values.persistence.whenDeleted "Retain" }}
   annotations:
-    # The data on the volumes can't be read without it, and outlasts the release, too.
+    # The volumes outlive the release, and their data cannot be read without this Secret.
     helm.sh/resource-policy: keep
   {{- end }}
 type: Opaque

@@ -97,7 +97,7 @@ class KeyRotation:
                 return StepResult(pause_s, self.rewrapped_count - before)
             if self.unreadable_count:
                 _logger.error(
-                    "key rotation: %d rows could not be read, so that %s must stay configured. Run "
+                    "key rotation: %d rows could not be read, so %s must stay configured. Run "
                     "rucket verify",
                     self.unreadable_count,
                     names,

@@ -128,7 +128,7 @@ class Reserve:
             self.has_free_space = True  # The next write will hit the error and report it.
         if had_room and not self.has_free_space:
             _logger.error(
-                "the disk of %s is full: writes are answered 503 until space is freed. Reads, "
+                "the disk of %s is full. Writes fail with 503 until space is freed. Reads, "
                 "deletions, upload aborts and lifecycle rules continue",
                 self._directory,
             )
@@ -168,7 +168,7 @@ class Reserve:
             return False
         self.has_free_space = False
         _logger.error(
-            "the disk of %s has no room left: its reserve is used, for deletions only",
+            "the disk of %s has no space left. The reserve is now in use, for deletions only",
             self._directory,
         )
         return True

@@ -328,7 +328,7 @@ class Store:
         try:
             self._apply_with_reserve(entries)
         except StorageFullError as error:
-            _logger.error("the index can't take new commands of the log: %s", error)  # noqa: TRY400
+            _logger.error("cannot apply new log commands to the index: %s", error)  # noqa: TRY400
             self._postpone(entries)
             self._tasks.spawn_essential(self._apply_later(), "apply-later")
         if not self._is_syncing_index or self.replay_s < REPLAY_S_MAX:
@@ -370,7 +370,7 @@ class Store:
             except StorageFullError:
                 continue
             except DeviceError as error:
-                _logger.error("the index can't take new commands of the log: %s", error)  # noqa: TRY400
+                _logger.error("cannot apply new log commands to the index: %s", error)  # noqa: TRY400
             else:
                 del self._unapplied[: len(batch)]
                 self._unapplied_ids.difference_update(
@@ -399,7 +399,7 @@ class Store:
             self._submit_removal_again(payload, error)
 
     def _answer_all_refused(self, payloads: Sequence[bytes], error: OperatingError) -> None:
-        _logger.error("the log refuses commands: %s", error)
+        _logger.error("the log is rejecting commands: %s", error)
         self._refusing = isinstance(error, StorageFullError)
         for payload in payloads:
             self._answer_refused(payload, error)

@@ -95,7 +95,7 @@ class _Link:
         self._failure_count += 1
         if self._failure_count > _UNLOGGED_FAILURES_MAX and str(error) != self._told:
             self._told = str(error)
-            _logger.warning("no connection for metadata to another node: %s", error)
+            _logger.warning("cannot open a metadata connection to another node: %s", error)
 
     def made(self, node: str) -> None:
         """Records a successful connection."""

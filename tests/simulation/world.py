@@ -375,7 +375,7 @@ class World:
     def _compaction(self, gateway: ServiceContext, process: Process) -> Job:
         compactors = [
             self._compactor(gateway, number, blobs.packed)
-            for number, blobs in self._devices(process).items()
+            for number, blobs in self._devices(process, purpose="compaction").items()
         ]
         rest_s = self.settings.compaction_rest_s
         compaction = PacedCompaction(gateway.tasks, compactors, _COMPACTION_BYTES_PER_S, rest_s)
@@ -419,8 +419,11 @@ class World:
             readers=self.settings.make_readers(),
         )
 
-    def _devices(self, process: Process, sync: SyncStrategy = ALWAYS) -> dict[int, DeviceBlobs]:
-        random = SimulatedRandom(self.scheduler, f"{process.name}/blobs")
+    def _devices(
+        self, process: Process, sync: SyncStrategy = ALWAYS, purpose: str = "blobs"
+    ) -> dict[int, DeviceBlobs]:
+        """Each purpose has its own random stream, because equal streams would repeat blob IDs."""
+        random = SimulatedRandom(self.scheduler, f"{process.name}/{purpose}")
         return {
             number: self._device(process, number, random, self._late_sync(process, number, sync))
             for number in DEVICES

@@ -22,12 +22,7 @@ _REPLACED_TERMS = {
     r"passing trouble": "transient error",
 }
 _PAGES_TO_REWRITE = {
-    "deploy-aws.md",
-    "deploy-hosts.md",
     "deploy-kubernetes.md",
-    "deploy.md",
-    "kits.md",
-    "monitoring.md",
 }
 """These pages still use replaced terms. Remove a page from this set when you rewrite it."""
 

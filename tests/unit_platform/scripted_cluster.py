@@ -9,6 +9,7 @@ import httpx
 
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection
+from rucket_platform.errors import SubstrateError
 from rucket_platform.settings_file.server_config import ServerSettings
 from rucket_platform.substrates import data_directories
 from rucket_platform.substrates.disk_changes import DiskLayout
@@ -35,6 +36,7 @@ class ScriptedCluster:
         self.missing = [0]
         self.device_states = ["drained"]
         self.events: list[str] = []
+        self.refuses_to_start = False
         self._is_running = False
         self.present = self.plan(disks)
         self._known = self._layout().directories[1:]
@@ -86,6 +88,8 @@ class ScriptedCluster:
         self.events.append("stop")
 
     def run(self, plan: NodePlan) -> None:
+        if self.refuses_to_start:
+            raise SubstrateError("The settings are invalid.")
         self.present, self._is_running = plan, True
         words = []
         for path in map(Path, self._layout().directories):
@@ -94,6 +98,9 @@ class ScriptedCluster:
             words[-1] += "" if (path / "data").exists() else ":empty"
             path.mkdir(exist_ok=True)
             (path / "data").touch()
+        index = Path(plan.settings.data_dir, "index")
+        index.mkdir(exist_ok=True)
+        (index / "index.db").touch()
         self.events.append(f"run {' '.join(words)}")
 
     def contents(self, paths: Sequence[str]) -> dict[str, str]:

@@ -160,6 +160,56 @@ def test_a_stopped_single_server_follows_its_data_but_does_not_start_empty(tmp_p
     assert data_directories.content_of(str(tmp_path / "new")) == data_directories.USED
 
 
+@pytest.mark.parametrize("size", [1, 3])
+def test_unrelated_files_do_not_count_as_the_moved_data_of_a_stopped_node(
+    tmp_path: Path, size: int
+) -> None:
+    cluster = ScriptedCluster(tmp_path, size=size)
+    cluster.stop()
+    (tmp_path / "full" / "photos").mkdir(parents=True)
+
+    with pytest.raises(SubstrateError, match="is not empty"):
+        _change(cluster, "full")
+
+
+@pytest.mark.parametrize("disks", ["a b", "a c"])
+def test_a_rebuild_that_has_erased_a_disk_is_completed_after_any_edit(
+    tmp_path: Path, disks: str
+) -> None:
+    cluster = ScriptedCluster(tmp_path, "a b")
+    cluster.refuses_to_start = True
+    with pytest.raises(SubstrateError, match="settings are invalid"):
+        _change(cluster, "new b")
+    cluster.refuses_to_start = False
+
+    _change(cluster, disks)
+
+    assert f"run a:empty {disks[-1]}:empty" in cluster.events
+    assert data_directories.content_of(str(tmp_path / "a")) == data_directories.USED
+
+
+def test_a_single_server_is_not_rebuilt_on_a_retired_directory(tmp_path: Path) -> None:
+    cluster = ScriptedCluster(tmp_path, size=1)
+    data_directories.retire(str(tmp_path / "a"))
+
+    _change(cluster, "a")
+
+    assert cluster.events == []
+    assert (tmp_path / "a" / "data").exists()
+
+
+def test_erasing_spares_the_data_directory_of_another_node(tmp_path: Path) -> None:
+    other = tmp_path / "below" / "other"
+    other.mkdir(parents=True)
+    for directory in (tmp_path, other):
+        (directory / "rucket.json").touch()
+
+    data_directories.retire(str(tmp_path))
+    data_directories.erase(str(tmp_path), keep=[])
+
+    assert list(tmp_path.rglob("*.json")) == [other / "rucket.json"]
+
+
 def test_erasing_spares_live_data_and_a_directory_that_holds_a_new_one(tmp_path: Path) -> None:
     old, link = tmp_path / "old", tmp_path / "link"
     (old / "new").mkdir(parents=True)

@@ -280,6 +280,18 @@ def test_data_that_holds_more_than_a_node_is_not_deleted(plan: PlanMaker) -> Non
     assert plan().directory.exists()
 
 
+@pytest.mark.parametrize("place", ["data/us", "us"])
+def test_removal_spares_the_data_directory_of_another_node(plan: PlanMaker, place: str) -> None:
+    data, other = plan().directory / "data", plan().directory / place
+    for directory in (data, other):
+        directory.mkdir(parents=True)
+        (directory / "rucket.json").touch()
+
+    LocalProcesses().remove(plan().directory, data, delete_data=True)
+
+    assert list(plan().directory.rglob("*.json")) == [other / "rucket.json"]
+
+
 def test_a_long_log_is_put_aside_at_the_next_start(plan: PlanMaker) -> None:
     """Two files bound what logs take."""
     substrate = LocalProcesses()

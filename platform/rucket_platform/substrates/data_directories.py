@@ -1,13 +1,12 @@
 """Inspects, retires and erases the data directories of a node.
 
-A retired directory holds data that the cluster no longer needs. Only a retired directory is ever
-erased. The host agent runs this module too, so it imports only the standard library.
+A retired directory holds data that the cluster no longer needs. A disk change erases only retired
+directories. The host agent runs this module too, so it imports only the standard library.
 """
 
 from __future__ import annotations
 
 import contextlib
-import shutil
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -16,6 +15,7 @@ if TYPE_CHECKING:
 
 EMPTY, USED, RETIRED, UNREADABLE = "empty", "used", "retired", "unreadable"
 
+_IDENTITY = "rucket.json"
 _MARKER = "RETIRED-BY-RUCKET"
 _MARKER_TEXT = "The node that used this directory keeps its data elsewhere now.\n"
 
@@ -51,11 +51,31 @@ def erase(path: str, keep: Sequence[str]) -> None:
     if content_of(path) != RETIRED or any(directory in Path(one).resolve().parents for one in keep):
         return
     for entry in directory.iterdir():
-        if entry.name in (_MARKER, "lost+found"):
-            continue
-        if entry.is_dir() and not entry.is_symlink():
-            shutil.rmtree(entry)
-        else:
-            entry.unlink()
+        if entry.name not in (_MARKER, "lost+found"):
+            _remove(entry)
     # The marker is removed last, so that an interrupted erasure can be repeated.
     (directory / _MARKER).unlink()
+
+
+def delete(directory: Path) -> None:
+    """Delete as much of a removed node's directory as possible. A symbolic link is not followed."""
+    if directory.is_symlink():
+        return
+    with contextlib.suppress(OSError):
+        for entry in directory.iterdir():
+            with contextlib.suppress(OSError):
+                _remove(entry)
+        directory.rmdir()
+
+
+def _remove(entry: Path) -> bool:
+    """Delete a file or a tree, except for other nodes' data directories. True if it is gone."""
+    if entry.is_symlink() or not entry.is_dir():
+        entry.unlink()
+        return True
+    if (entry / _IDENTITY).exists() and not (entry / _MARKER).exists():
+        return False
+    spared = [child for child in entry.iterdir() if not _remove(child)]
+    if not spared:
+        entry.rmdir()
+    return not spared

@@ -100,9 +100,10 @@ def change_disks(plan: NodePlan, disks: NodeDisks, neighbours: Neighbours) -> No
     data_dir = settings.get("storage", {}).get("data_dir")
     if data_dir is None:
         return
-    present = DiskLayout.of(data_dir, settings)
-    if present.directories != _layout(plan).directories:
-        _DiskChange(plan, present, list(member_addresses(settings)), disks, neighbours).run()
+    present, members = DiskLayout.of(data_dir, settings), list(member_addresses(settings))
+    is_changed = present.directories != _layout(plan).directories
+    if is_changed or _was_interrupted(present, members, disks):
+        _DiskChange(plan, present, members, disks, neighbours).run()
 
 
 def finish_disk_change(plan: NodePlan, disks: NodeDisks, neighbours: Neighbours) -> None:
@@ -152,7 +153,8 @@ class _DiskChange:
         if self._was_moved_by_hand():
             return
         self._require_usable_directories()
-        if self._planned.data_dir == self._present.data_dir:
+        stays = self._planned.data_dir == self._present.data_dir
+        if stays and not _was_interrupted(self._present, self._members, self._disks):
             self._disks.erase(self._added, keep=self._present.directories)
             self._drain()
         elif self._members and not self._is_given_up():
@@ -167,7 +169,11 @@ class _DiskChange:
         """Whether the operator has stopped the node and filled all of its new directories."""
         is_filled = all(self._contents[path] == USED for path in self._added)
         is_complete = len(self._added) >= len(self._removed) > 0
-        return is_filled and is_complete and not self._disks.is_running()
+        if not is_filled or not is_complete or self._disks.is_running():
+            return False
+        # The server would create an empty store beside unrelated files.
+        index = posixpath.join(self._planned.data_dir, "index")
+        return self._disks.contents([index])[index] == USED
 
     def _is_given_up(self) -> bool:
         return self._plan.may_start_empty and is_down(self._neighbours, self._members)
@@ -267,6 +273,11 @@ class _DiskChange:
             f"The disk change of node {self._plan.region}/{self._plan.name} has stopped, and the "
             f"node keeps its data. {reason} Then run `up` again, or restore `devices`."
         )
+
+
+def _was_interrupted(present: DiskLayout, members: Sequence[str], disks: NodeDisks) -> bool:
+    """Whether a rebuild has retired the node's directories, and may have erased some of them."""
+    return bool(members) and disks.contents([present.data_dir])[present.data_dir] == RETIRED
 
 
 def _wait_for_backfill(plan: NodePlan, members: Sequence[str], neighbours: Neighbours) -> None:

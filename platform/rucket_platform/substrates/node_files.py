@@ -14,7 +14,6 @@ import fcntl
 import hashlib
 import json
 import os
-import shutil
 import tomllib
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -22,6 +21,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from rucket_platform.errors import SubstrateError
+from rucket_platform.substrates import data_directories
 from rucket_platform.substrates.process_identity import ProcessIdentity
 
 if TYPE_CHECKING:
@@ -166,8 +166,8 @@ class NodeFiles:
                     f"won't delete {data_dir}: it holds more than a node's data; "
                     f"set data: keep, and remove by hand what nobody needs"
                 )
-            shutil.rmtree(data_dir, ignore_errors=True)
-            shutil.rmtree(self.directory, ignore_errors=True)
+            data_directories.delete(data_dir)
+            data_directories.delete(self.directory)
 
 
 def digest(config_text: str) -> str:

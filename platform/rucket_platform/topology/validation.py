@@ -6,6 +6,7 @@ import re
 from typing import TYPE_CHECKING
 
 from rucket_platform.errors import TopologyError
+from rucket_platform.topology.directory_checks import check_directories
 from rucket_platform.topology.host_checks import check_hosts
 from rucket_platform.topology.model import (
     is_loopback,
@@ -52,6 +53,7 @@ def validate(topology: Topology) -> None:
     _check_tls(topology)
     check_monitoring(topology)
     check_ports(topology)
+    check_directories(topology)
     if topology.has_pods:
         check_kubernetes(topology)
     elif topology.image is not None:

@@ -9,7 +9,12 @@ from threading import Thread
 from typing import Any
 
 import pytest
-from pulumi.provider.experimental.provider import CheckRequest, DeleteRequest, DiffRequest
+from pulumi.provider.experimental.provider import (
+    CheckRequest,
+    CreateRequest,
+    DeleteRequest,
+    DiffRequest,
+)
 
 from rucket_platform.components.region_layouts import region_layouts
 from rucket_platform.errors import HostUnreachable, ResourceRefused
@@ -55,8 +60,17 @@ class Deployed:
 
     def diff_node(self, **changes: Any) -> list[str]:
         old, new = state(**self._place), inputs(**(self._place | changes))
-        request = DiffRequest(urn(NODE_TYPE), "id", _sent(old), _sent(new), [])
+        request = DiffRequest(urn(NODE_TYPE), self._place["directory"], _sent(old), _sent(new), [])
         return list(asyncio.run(self._provider.diff(request)).replaces)
+
+    def declare_node(self) -> None:
+        request = CheckRequest(urn(NODE_TYPE), {}, _sent(inputs(**self._place)), b"")
+        asyncio.run(self._provider.check(request))
+        self.diff_node()
+
+    def create_node(self) -> None:
+        request = CreateRequest(urn(NODE_TYPE), _sent(inputs(**self._place)), 0, preview=False)
+        asyncio.run(self._provider.create(request))
 
     def delete_node(self, **changes: Any) -> None:
         known = _sent(state(**self._place, **changes))
@@ -230,6 +244,37 @@ def test_nodes_protect_themselves_in_state_that_has_no_recorded_layout(deployed:
     assert rows.SUBSTRATE.text in _refusal(lambda: deployed.diff_node(directory="/new/eu/eu-1"))
     assert rows.REGION_REMOVAL.text in _refusal(deployed.delete_node)
     assert deployed.substrate.removed == []
+
+
+@pytest.mark.parametrize("first_step", [Deployed.create_node, Deployed.declare_node])
+def test_a_forced_replacement_leaves_the_node_that_it_has_adopted(
+    deployed: Deployed, monkeypatch: pytest.MonkeyPatch, first_step: Callable[[Deployed], object]
+) -> None:
+    monkeypatch.setenv("RUCKET_LOST_REGIONS", "eu")
+    first_step(deployed)
+
+    deployed.delete_node()
+
+    assert deployed.substrate.removed == []
+
+
+def test_a_node_that_was_only_refreshed_is_removed(deployed: Deployed) -> None:
+    deployed.buckets.clear()
+    deployed.diff_node()
+
+    deployed.delete_node()
+
+    assert deployed.substrate.removed
+
+
+def test_a_replacement_that_starts_with_the_deletion_removes_the_node(deployed: Deployed) -> None:
+    deployed.buckets.clear()
+    deployed.declare_node()
+    deployed.diff_node(data_dir="/new")
+
+    deployed.delete_node()
+
+    assert deployed.substrate.removed
 
 
 def test_a_helm_release_protects_itself_and_tolerates_unknown_values(deployed: Deployed) -> None:

@@ -93,6 +93,12 @@ class RucketProvider(Provider):
         self._substrate = substrate
         self._guard = DataGuard(HelmReleases())
         self._kinds = _by_token(_kinds(substrate, self._guard, None))
+        # The URNs and IDs that the program still declares. `pulumi up --replace` creates first,
+        # which adopts the existing resource. It then deletes the old record with the same ID, in
+        # this run or a later one, and that deletion must leave the resource alone.
+        self._in_use: set[tuple[str, str]] = set()
+        # A refresh also diffs the resources that are about to be removed, but does not check them.
+        self._declared: set[str] = set()
 
     async def get_schema(self, request: GetSchemaRequest) -> GetSchemaResponse:
         """Return the schema, which commands such as `pulumi import` need."""
@@ -117,6 +123,7 @@ class RucketProvider(Provider):
 
     async def check(self, request: CheckRequest) -> CheckResponse:
         """Validate inputs."""
+        self._declared.add(request.urn)
         kind = self._kind(request.type)
         inputs = from_engine(request.new_inputs) | dict(kind.desired)
         wrong = (
@@ -147,6 +154,10 @@ class RucketProvider(Provider):
             for key, effect in kind.diff(state, inputs).items()
             if key not in request.ignore_changes
         }
+        if Effect.REPLACE in effects.values():
+            self._in_use.discard((request.urn, request.resource_id))
+        elif request.urn in self._declared:
+            self._in_use.add((request.urn, request.resource_id))
         return DiffResponse(
             changes=bool(effects),
             diffs=sorted(effects),
@@ -172,6 +183,7 @@ class RucketProvider(Provider):
         except HalfMade as error:
             error.state = to_engine(error.state, kind.secrets)  # The servicer sends this state.
             raise
+        self._in_use.add((request.urn, resource_id))
         return CreateResponse(resource_id, to_engine(state, kind.secrets))
 
     async def read(self, request: ReadRequest) -> ReadResponse:
@@ -199,7 +211,9 @@ class RucketProvider(Provider):
         return UpdateResponse(to_engine(new_state, kind.secrets))
 
     async def delete(self, request: DeleteRequest) -> None:
-        """Remove a resource."""
+        """Remove a resource, unless its replacement has adopted it."""
+        if (request.urn, request.resource_id) in self._in_use:
+            return
         kind = self._kind(request.type)
         state, layout_of = from_engine(request.properties), _LAYOUTS.get(kind.token)
         if layout_of is not None:

@@ -57,7 +57,7 @@ class FakeKubernetes:
                 self.exists = False
             case "GET", ["pods"]:
                 return {"items": list(self.pods.values())}
-            case "PATCH", ["pods", name]:
+            case "PATCH", ["pods", name, *_] if "labels" in body["metadata"]:
                 labels = self.pods[name]["metadata"]["labels"] | body["metadata"]["labels"]
                 self.pods[name]["metadata"]["labels"] = {k: v for k, v in labels.items() if v}
             case "PATCH", ["pods", name, "status"]:

@@ -8,6 +8,7 @@ import pytest
 from admin_api import OK_TO_STOP, SAFE_TO_DESTROY, AccessError, AdminError, Verdict
 from background_check import BackgroundCheck
 from evictions import DOWN_S, IDLE_POLL_S, TOLERANCE_S, Evictions
+from kubernetes_api import KubernetesError
 from prepare_pod import open_gate_outside_rollouts, pod_settings
 from reporting import Warnings
 from rollouts import STUCK_S, Rollouts
@@ -164,6 +165,63 @@ def test_pods_become_ready_without_the_guard(revisions, held) -> None:
         open_gate_outside_rollouts(api, "store", name)
 
     assert [pod.ordinal for pod in api.workload().pods if pod.is_held] == held
+
+
+def test_a_pod_that_is_replaced_in_a_paused_update_releases_the_pod_above() -> None:
+    api = FakeKubernetes()
+    api.revision = "b"
+    for ordinal in (2, 1):
+        api.start(ordinal, is_held=True)
+        open_gate_outside_rollouts(api, "store", f"store-{ordinal}")
+    api.pods["store-0"]["status"]["conditions"][1]["status"] = "False"
+
+    assert [pod.name for pod in api.workload().pods if pod.is_ready] == ["store-2"]
+
+
+@pytest.fixture
+def init_container(monkeypatch, tmp_path):
+    """Runs the init container of the guarded pod `store-1`."""
+    (tmp_path / "config").mkdir()
+    (tmp_path / "etc" / "rucket").mkdir(parents=True)
+    (tmp_path / "config" / "rucket.toml").touch()
+    environment = {"POD_NAME": "store-1", "POD_IP": "10.0.0.7", "GUARDED": "true"}
+    monkeypatch.setattr(prepare_pod, "os", SimpleNamespace(environ=environment))
+    monkeypatch.setattr(prepare_pod, "Path", lambda path: tmp_path / path.lstrip("/"))
+    monkeypatch.setattr(prepare_pod, "POLL_S", 0)
+
+    def run(api: FakeKubernetes) -> None:
+        monkeypatch.setattr(prepare_pod, "KubernetesApi", lambda _: api)
+        prepare_pod.main()
+
+    return run
+
+
+def test_a_pod_loses_its_label_when_its_machine_reboots(init_container) -> None:
+    api = Guarded().api
+
+    init_container(api)
+
+    assert api.states() == [IN_SYNC, None, IN_SYNC]
+
+
+@pytest.mark.parametrize(("failure_count", "is_held"), [(2, False), (100, True)])
+def test_a_pod_retries_its_gate_and_starts_in_any_case(
+    failure_count, is_held, init_container
+) -> None:
+    api = FakeKubernetes()
+    api.start(1, is_held=True)
+    request, failures = api.request, [KubernetesError("timed out")] * failure_count
+
+    def fail_at_first(*arguments):
+        if failures:
+            raise failures.pop()
+        return request(*arguments)
+
+    api.request = fail_at_first
+    init_container(api)
+
+    failures.clear()
+    assert api.workload().pods[1].is_held == is_held
 
 
 def test_a_broken_outdated_pod_is_replaced_if_kubernetes_does_not() -> None:

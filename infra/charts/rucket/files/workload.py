@@ -121,6 +121,11 @@ def open_gate(api: KubernetesApi, pod: Pod) -> None:
     api.request("PATCH", f"pods/{pod.name}/status", patch)
 
 
+def clear_state(api: KubernetesApi, name: str) -> None:
+    """Removes `STATE_LABEL` through the status, which needs no permission to change the spec."""
+    api.request("PATCH", f"pods/{name}/status", {"metadata": {"labels": {STATE_LABEL: None}}})
+
+
 def delete_pod(api: KubernetesApi, pod: Pod) -> None:
     """Deletes the pod, but never a successor with the same name."""
     api.request("DELETE", f"pods/{pod.name}", {"preconditions": {"uid": pod.uid}})

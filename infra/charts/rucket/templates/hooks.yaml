@@ -71,9 +71,15 @@ kind: Role
 metadata: {{- $shared | nindent 2 }}
 rules:
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ quote $name }}], verbs: [get, delete]}
-  - {apiGroups: [""], resources: [pods], verbs: [list]}
+  - {apiGroups: [""], resources: [pods, persistentvolumeclaims], verbs: [list]}
+  {{- if eq $replicas 1 }}
   - {apiGroups: [""], resources: [pods], resourceNames: [{{ $name }}-0], verbs: [delete]}
-  - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [list, patch]}
+  {{- end }}
+  {{- range $volume, $_ := $sizes }}
+  {{- $claims := list }}
+  {{- range include "rucket.podNames" $ | fromJsonArray }}{{ $claims = append $claims (printf "%s-%s" $volume .) }}{{ end }}
+  - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [patch], resourceNames: {{ toJson $claims }}}
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -30,7 +30,8 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ .Rele
 subjects:
   - {kind: ServiceAccount, name: {{ include "rucket.serviceAccount" . | quote }}, namespace: {{ quote .Release.Namespace }}}
 {{- end }}
-{{- if include "rucket.isGuarded" . }}
+{{- /* Other pods share the namespace's default account, so it gets this role only if the values name it. */}}
+{{- if and (include "rucket.isGuarded" .) (or .Values.serviceAccount.create .Values.serviceAccount.name) }}
 ---
 # The init container opens the readiness gate of its pod, so that the pod does not depend on the guard.
 apiVersion: rbac.authorization.k8s.io/v1

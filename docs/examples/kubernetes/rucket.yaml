@@ -540,6 +540,11 @@ data:
         api.request("PATCH", f"pods/{pod.name}/status", patch)
     
     
+    def clear_state(api: KubernetesApi, name: str) -> None:
+        """Removes `STATE_LABEL` through the status, which needs no permission to change the spec."""
+        api.request("PATCH", f"pods/{name}/status", {"metadata": {"labels": {STATE_LABEL: None}}})
+    
+    
     def delete_pod(api: KubernetesApi, pod: Pod) -> None:
         """Deletes the pod, but never a successor with the same name."""
         api.request("DELETE", f"pods/{pod.name}", {"preconditions": {"uid": pod.uid}})
@@ -637,7 +642,8 @@ data:
     """The init container of every pod.
     
     The script writes the pod's settings. In a cluster, it also adds the node of a new pod to the
-    cluster, and opens the pod's readiness gate unless a rolling update is in progress.
+    cluster, marks the pod's data as unverified, and opens the pod's readiness gate unless a rolling
+    update is in progress.
     
     During an upgrade, a pod of the previous chart can restart with this script. The script must
     therefore work without NAMESPACE, ZONES and GUARDED.
@@ -654,10 +660,11 @@ data:
     from kubernetes_api import ACCOUNT, KubernetesApi, KubernetesError
     from reporting import log
     from signing import Credentials
-    from workload import Pod, open_gate, read_workload
+    from workload import Pod, clear_state, open_gate, read_workload
     
     FOUNDER_COUNT = 3
     POLL_S = 2
+    ATTEMPT_COUNT = 4
     ZONE = "topology.kubernetes.io/zone"
     
     
@@ -680,7 +687,7 @@ data:
             ]
             join(AdminApi(domain, root), founders, name, address)
         if os.environ.get("GUARDED") == "true":
-            open_gate_outside_rollouts(api, set_name, name)
+            report_start(api, set_name, name)
     
     
     def pod_settings(template: str, address: str, location: str) -> str:
@@ -732,23 +739,40 @@ data:
             time.sleep(POLL_S)
     
     
+    def report_start(api: KubernetesApi, set_name: str, name: str) -> None:
+        """Updates the pod's label and gate. The server starts even if Kubernetes does not respond.
+    
+        A pod keeps its labels when its machine reboots, although a local disk can come back empty.
+        """
+        for attempt in range(ATTEMPT_COUNT):
+            time.sleep(POLL_S if attempt else 0)
+            try:
+                clear_state(api, name)
+                open_gate_outside_rollouts(api, set_name, name)
+            except KubernetesError as error:
+                log(str(error))
+            else:
+                return
+        log("The guard has to open the readiness gate of this pod.")
+    
+    
     def open_gate_outside_rollouts(api: KubernetesApi, set_name: str, name: str) -> None:
         """Opens the gate unless the pod below is the next pod of a rolling update.
     
         The first pod is never held, and neither are two neighbours. A cluster with a quorum therefore
         has a ready pod even while the guard is down.
         """
-        try:
-            workload = read_workload(api, set_name)
-            if workload is None or (pod := workload.pod(name)) is None or not pod.is_held:
-                return
-            following = workload.restarts_after(pod)
-            if following and following.ordinal == pod.ordinal - 1 and not following.is_held:
-                log(f"This pod becomes ready when the guard finds it OK to stop {following.name}.")
-            else:
-                open_gate(api, pod)
-        except KubernetesError as error:
-            log(f"The guard has to open the readiness gate of this pod. {error}")
+        workload = read_workload(api, set_name)
+        if workload is None or (pod := workload.pod(name)) is None or not pod.is_held:
+            return
+        following = workload.restarts_after(pod)
+        if following and following.ordinal == pod.ordinal - 1 and not following.is_held:
+            log(f"This pod becomes ready when the guard finds it OK to stop {following.name}.")
+            # The pod above may be waiting for this pod's predecessor. This pod pauses the update now.
+            if (above := workload.pod(f"{set_name}-{pod.ordinal + 1}")) and above.is_held:
+                open_gate(api, above)
+        else:
+            open_gate(api, pod)
     
     
     if __name__ == "__main__":
@@ -1265,7 +1289,7 @@ spec:
         app.kubernetes.io/instance: rucket
         app.kubernetes.io/name: rucket-guard
       annotations:
-        checksum/scripts: a02a055b69fea858c19d8db97a203dde7929b120d0ef24f38042699cdd5265c3
+        checksum/scripts: e99c32c9e84aeaa0ef7562aa487eea5f534b6c089e922a1561481290dfaf11f3
         checksum/credentials: f1cb6875583384f518539b2eef47afb6d8775c0458e1e00e70d79a4a9415438d
     spec:
       serviceAccountName: "rucket-guard"

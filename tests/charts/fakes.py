@@ -18,6 +18,7 @@ class FakeKubernetes:
         self.pods: dict[str, dict[str, Any]] = {}
         self.claims = {f"{v}-store-{n}": "1Ti" for v in volumes for n in range(replicas)}
         self.events: list[str] = []
+        self.pod_annotations: dict[str, str] = {}
         self._uid = 0
         for ordinal in range(replicas):
             self.start(ordinal)
@@ -85,7 +86,10 @@ class FakeKubernetes:
             "spec": {
                 "replicas": self.replicas,
                 "selector": {"matchLabels": {"app": "store"}},
-                "template": {"spec": self._spec([])},
+                "template": {
+                    "metadata": {"annotations": self.pod_annotations},
+                    "spec": self._spec([]),
+                },
                 "volumeClaimTemplates": [_claim(*each) for each in self.sizes.items()],
             },
             "status": {"observedGeneration": 1, "updateRevision": self.revision},

@@ -86,6 +86,24 @@ def test_claims_grow_and_never_shrink(size, claimed, exists) -> None:
     assert (api.exists, len(api.pods)) == (exists, 3)
 
 
+@pytest.mark.parametrize("was_restarted", [False, True])
+def test_larger_volumes_wait_for_ok_to_stop_only_if_they_restart_the_pods(was_restarted) -> None:
+    api, cluster = FakeKubernetes(), FakeCluster()
+    cluster.is_safe = False
+    if was_restarted:
+        api.pod_annotations["kubectl.kubernetes.io/restartedAt"] = "2026-01-01T00:00:00Z"
+
+    def recover(_: float) -> None:
+        assert api.exists
+        cluster.is_safe = True
+
+    enlarge_volumes(
+        _change(api, cluster, pod_checksum="old", claim_sizes={"data": "2Ti"}, sleep=recover)
+    )
+
+    assert cluster.is_safe == was_restarted
+
+
 def test_a_volume_is_removed_only_after_its_drain() -> None:
     api, cluster = FakeKubernetes(volumes=("data", "disk1")), FakeCluster()
     cluster.devices = [{"path": "/devices/disk1/rucket", "state": "draining"}]

@@ -473,6 +473,7 @@ data:
                 processed the latest change.
             claim_sizes: the size of each volume claim template, by name.
             existing_claim: the claim that is the data volume in place of a template, if any.
+            was_restarted: whether `kubectl rollout restart` has annotated the pod template.
         """
     
         name: str
@@ -483,6 +484,7 @@ data:
         pod_checksum: str
         claim_sizes: dict[str, str]
         existing_claim: str
+        was_restarted: bool
         pods: tuple[Pod, ...]
     
         def pod(self, name: str) -> Pod | None:
@@ -515,6 +517,7 @@ data:
             if (ordinal := ordinal_of(name, item["metadata"]["name"])) is not None
         ]
         template = spec["template"]["spec"]
+        annotations = spec["template"].get("metadata", {}).get("annotations", {})
         data: Any = next((each for each in template["volumes"] if each["name"] == "data"), {})
         is_current = status.get("observedGeneration") == metadata["generation"]
         return Workload(
@@ -529,6 +532,7 @@ data:
                 for claim in spec.get("volumeClaimTemplates", ())
             },
             existing_claim=data.get("persistentVolumeClaim", {}).get("claimName", ""),
+            was_restarted="kubectl.kubernetes.io/restartedAt" in annotations,
             pods=tuple(sorted(pods, key=lambda pod: pod.ordinal)),
         )
     
@@ -1289,7 +1293,7 @@ spec:
         app.kubernetes.io/instance: rucket
         app.kubernetes.io/name: rucket-guard
       annotations:
-        checksum/scripts: e99c32c9e84aeaa0ef7562aa487eea5f534b6c089e922a1561481290dfaf11f3
+        checksum/scripts: 877ea19d7b658adac0237af61eed3ce7a588c70d04813193b0b1aa8f1badfabe
         checksum/credentials: f1cb6875583384f518539b2eef47afb6d8775c0458e1e00e70d79a4a9415438d
     spec:
       serviceAccountName: "rucket-guard"

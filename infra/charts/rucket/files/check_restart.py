@@ -10,15 +10,19 @@ if TYPE_CHECKING:
     from change import Change
 
 
-def check_restart(change: Change) -> None:
-    """Returns once the pod that Kubernetes restarts first can stop."""
+def check_restart(change: Change, *, is_certain: bool = False) -> None:
+    """Returns once the pod that Kubernetes restarts first can stop.
+
+    Args:
+        is_certain: whether the pods restart even if the chart renders the same pod template.
+    """
     if not change.allows_unready_pods:
-        change.wait(lambda: _obstacle(change))
+        change.wait(lambda: _obstacle(change, is_certain=is_certain))
 
 
-def _obstacle(change: Change) -> str:
+def _obstacle(change: Change, *, is_certain: bool) -> str:
     workload = change.current()
-    if not workload.is_cluster or workload.pod_checksum == change.pod_checksum:
+    if not workload.is_cluster or (workload.pod_checksum == change.pod_checksum and not is_certain):
         return ""
     pods = [pod for pod in workload.pods if pod.ordinal < change.replicas]
     first = workload.pod(f"{change.name}-{min(workload.replicas, change.replicas) - 1}")

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from admin_api import AdminError
 from change import RefusedError
+from check_restart import check_restart
 from reporting import log
 from workload import delete_pod, ordinal_of
 
@@ -43,6 +44,8 @@ def enlarge_volumes(change: Change) -> None:
     claims = {item["metadata"]["name"]: item for item in items}
     for volume in sorted(before.keys() - wanted.keys() - {"data"}):
         _require_drained(change, workload, volume, claims)
+    if workload.was_restarted:  # The new StatefulSet lacks the annotation, so the pods restart.
+        check_restart(change, is_certain=True)
     for volume, size in change.claim_sizes.items():
         for name, claim in claims.items():
             if ordinal_of(f"{volume}-{change.name}", name) is not None:

@@ -54,6 +54,7 @@ class Workload:
             processed the latest change.
         claim_sizes: the size of each volume claim template, by name.
         existing_claim: the claim that is the data volume in place of a template, if any.
+        was_restarted: whether `kubectl rollout restart` has annotated the pod template.
     """
 
     name: str
@@ -64,6 +65,7 @@ class Workload:
     pod_checksum: str
     claim_sizes: dict[str, str]
     existing_claim: str
+    was_restarted: bool
     pods: tuple[Pod, ...]
 
     def pod(self, name: str) -> Pod | None:
@@ -96,6 +98,7 @@ def read_workload(api: KubernetesApi, name: str) -> Workload | None:
         if (ordinal := ordinal_of(name, item["metadata"]["name"])) is not None
     ]
     template = spec["template"]["spec"]
+    annotations = spec["template"].get("metadata", {}).get("annotations", {})
     data: Any = next((each for each in template["volumes"] if each["name"] == "data"), {})
     is_current = status.get("observedGeneration") == metadata["generation"]
     return Workload(
@@ -110,6 +113,7 @@ def read_workload(api: KubernetesApi, name: str) -> Workload | None:
             for claim in spec.get("volumeClaimTemplates", ())
         },
         existing_claim=data.get("persistentVolumeClaim", {}).get("claimName", ""),
+        was_restarted="kubectl.kubernetes.io/restartedAt" in annotations,
         pods=tuple(sorted(pods, key=lambda pod: pod.ordinal)),
     )
 

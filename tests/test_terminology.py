@@ -21,10 +21,6 @@ _REPLACED_TERMS = {
     r"key services?": "KMS",
     r"passing trouble": "transient error",
 }
-_PAGES_TO_REWRITE = {
-    "deploy-kubernetes.md",
-}
-"""These pages still use replaced terms. Remove a page from this set when you rewrite it."""
 
 _CODE_AND_LINK_TARGETS = re.compile(r"`[^`]*`|\]\([^)]*\)|<a id=[^>]*>")
 
@@ -32,8 +28,6 @@ _CODE_AND_LINK_TARGETS = re.compile(r"`[^`]*`|\]\([^)]*\)|<a id=[^>]*>")
 def test_pages_do_not_use_replaced_terms() -> None:
     found = []
     for page in (*_ROOT.glob("*.md"), *_ROOT.glob("docs/**/*.md")):
-        if page.name in _PAGES_TO_REWRITE:
-            continue
         text = " ".join(_CODE_AND_LINK_TARGETS.sub("", prose(page.read_text())).split())
         found += [
             f"{page.relative_to(_ROOT)}: replace '{match.group()}' with '{replacement}'"

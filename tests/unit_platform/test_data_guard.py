@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import shutil
 from collections.abc import Callable, Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -256,6 +257,16 @@ def test_a_forced_replacement_leaves_the_node_that_it_has_adopted(
     deployed.delete_node()
 
     assert deployed.substrate.removed == []
+
+
+def test_an_empty_successor_does_not_make_the_old_node_expendable(deployed: Deployed) -> None:
+    nodes = deployed.directory / "eu"
+    shutil.copytree(nodes / "eu-1", nodes / "other")
+    deployed.buckets.clear()
+    deployed.check(stack(region(node={"name": "other"})), stack(region("us")))
+    deployed.buckets.append("photos")  # The same server now responds for eu-1.
+
+    assert rows.REGION_REMOVAL.text in _refusal(deployed.delete_node)
 
 
 def test_a_node_that_was_only_refreshed_is_removed(deployed: Deployed) -> None:

@@ -45,7 +45,8 @@ class DataGuard:
         self._lock = threading.Lock()
         self._declared: dict[str, RegionLayout] = {}
         # Cached, because a region can no longer be queried once its first nodes have stopped.
-        self._empty: set[str] = set()
+        # After a refused change, two stores can have one region name, so each is recorded apart.
+        self._empty: dict[str, set[tuple[object, ...]]] = {}
 
     def may_start_empty(self, region: str) -> bool:
         """Whether the operator has given up the region's data, or this run found it empty."""
@@ -172,12 +173,13 @@ class DataGuard:
             raise _refusal(region, row, f"{advice} {how_to_give_up([region.name])}".strip())
 
     def _holds_data(self, region: RegionLayout, found: DeployedRegion) -> bool:
+        store = (region.directory, region.namespace, frozenset(region.nodes))
         with self._lock:
-            if region.name in self._empty:
+            if store in self._empty.get(region.name, ()):
                 return False
             # A location where nothing is deployed proves nothing about the region's data.
             if found.exists and not found.holds_data:
-                self._empty.add(region.name)
+                self._empty.setdefault(region.name, set()).add(store)
             return found.holds_data
 
 

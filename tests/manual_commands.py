@@ -66,7 +66,8 @@ def untyped() -> list[tuple[str, str]]:
 
 
 def _as_rucketctl(command: str) -> str:
-    """The `rucketctl` command that a make target runs."""
+    """The form of a command for a user who has no checkout."""
+    command = command.replace("infra/charts/rucket", '"$(rucketctl path chart)"')
     command = re.sub(r"\bmake (?:-s )?", "rucketctl ", command).replace('";', '" ;')
     command = command.replace(".venv/bin/rucketctl", "rucketctl").replace("S3_USER=", "USER=")
     return re.sub(r" (STACK|REGION|USER|TAG)=", lambda found: f" --{found[1].lower()} ", command)

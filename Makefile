@@ -1,4 +1,4 @@
-# Every command of the project. `make help` lists them; CI and people use the same ones.
+# All project commands, for developers and CI alike. `make help` lists them.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
@@ -24,7 +24,7 @@ help: ## Show this list
 	@awk 'BEGIN {FS = ":.*## "} /^##@/ {printf "\n%s\n", substr($$0, 5)} /^[a-z-]+:.*## / {printf "  %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: up
-up: .venv/installed ## Deploy a stack's regions with a real `pulumi up`, by default on this machine, and print their endpoints (STACK=local)
+up: .venv/installed ## Deploy a stack with `pulumi up` and print its endpoints (the default, STACK=local, runs on this machine)
 	@$(RUCKETCTL) up --stack $(STACK)
 
 .PHONY: test
@@ -38,7 +38,7 @@ test-all: .venv/installed ## Run the remaining tests, except deployments: simula
 ##@ Regions
 
 .PHONY: status
-status: .venv/installed ## Show the regions, and the state of their nodes
+status: .venv/installed ## Show the regions and the state of their nodes
 	@$(RUCKETCTL) status --stack $(STACK)
 
 .PHONY: outputs
@@ -46,7 +46,7 @@ outputs: .venv/installed ## Print endpoints and credentials as one JSON object (
 	@$(RUCKETCTL) outputs --stack $(STACK)
 
 .PHONY: credentials
-credentials: .venv/installed ## Print AWS_… variables of a region, for eval "$(make -s credentials REGION=eu)"
+credentials: .venv/installed ## Print a region's AWS_… variables, for eval "$(make -s credentials REGION=eu)"
 	@$(RUCKETCTL) credentials --stack $(STACK) $(if $(REGION),--region $(REGION)) $(if $(S3_USER),--user $(S3_USER))
 
 .PHONY: env
@@ -54,11 +54,11 @@ env: .venv/installed ## Print the environment for plain pulumi commands, for eva
 	@$(RUCKETCTL) env --stack $(STACK)
 
 .PHONY: finish
-finish: .venv/installed ## Finish an upgrade, region after region: from then on there is no way back
+finish: .venv/installed ## Finalize an upgrade, one region at a time. You cannot roll back afterwards
 	@$(RUCKETCTL) finish --stack $(STACK)
 
 .PHONY: rollback
-rollback: .venv/installed ## Bring hosts and pods back to the release before the last upgrade, until it is finished
+rollback: .venv/installed ## Roll hosts and pods back to the previous release, unless the upgrade is finalized
 	@$(RUCKETCTL) rollback --stack $(STACK)
 
 .PHONY: preview
@@ -66,11 +66,11 @@ preview: .venv/installed ## Show what `make up` would change, or why it would be
 	@$(RUCKETCTL) preview --stack $(STACK)
 
 .PHONY: reboot
-reboot: .venv/installed ## Reboot the hosts, as a new kernel needs it, each once its cluster can do without it
+reboot: .venv/installed ## Reboot the hosts, for example for a new kernel. Each host waits until it is safe to stop
 	@$(RUCKETCTL) reboot --stack $(STACK)
 
 .PHONY: down
-down: .venv/installed ## End the regions; the stack file says whether data is kept
+down: .venv/installed ## Stop and remove the regions. The stack file determines whether data is kept
 	@$(RUCKETCTL) down --stack $(STACK)
 
 .PHONY: image
@@ -78,27 +78,27 @@ image: .venv/installed ## Build the container image (BASE=python:3.11-slim TAG=r
 	@$(RUCKETCTL) image $(if $(BASE),--base $(BASE)) $(if $(TAG),--tag $(TAG)) $(if $(ARCH),--arch $(ARCH))
 
 .PHONY: tools
-tools: .venv/installed ## Install the pinned Pulumi tools (`make up` does it, too)
+tools: .venv/installed ## Install the pinned Pulumi tools (`make up` also installs them)
 	@$(RUCKETCTL) tools
 
 ##@ Development
 
 .PHONY: setup
-setup: .venv/installed ## Make .venv with all that rucket, its tests and its tools need
+setup: .venv/installed ## Create .venv with the dependencies of Rucket, its tests and its tools
 
 .venv/installed: platform/locks/dev.txt
-	@exec 1>&2 # what `make -s env` and its like print has to stay clean
-	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Rucket needs Python 3.11 or newer; $(PYTHON) is $$($(PYTHON) --version). Say which one: make PYTHON=python3.12 …" >&2; exit 1; }
-	test ! -L .venv || { echo ".venv is a link to $$(readlink .venv), which others may be using; clearing it is not ours to do: run make there" >&2; exit 1; }
+	@exec 1>&2 # Keep stdout clean for targets such as `make -s env`.
+	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Rucket needs Python 3.11 or newer, but $(PYTHON) is $$($(PYTHON) --version). Choose another interpreter: make PYTHON=python3.12 …" >&2; exit 1; }
+	test ! -L .venv || { echo ".venv is a link to $$(readlink .venv), which other checkouts may be using, so it was not rebuilt. Run make in the checkout that owns it." >&2; exit 1; }
 	python=$(if $(filter file,$(origin PYTHON)),$$($(PYTHON) platform/rucket_platform/choose_python.py),$(PYTHON))
-	echo "Setting up .venv of $$($$python --version), $$python (about half a minute) …"
+	echo "Setting up .venv with $$($$python --version) from $$python (about half a minute) …"
 	$$python -m venv --clear .venv
 	.venv/bin/python -m pip install --quiet --disable-pip-version-check --use-pep517 --require-hashes -r platform/locks/dev.txt
 	.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e .
 	touch $@
 
 .PHONY: unit
-unit: .venv/installed ## Unit and property tests
+unit: .venv/installed ## Run the unit and property tests
 	@$(PYTEST) tests/unit tests/unit_platform tests/unit_chaos tests/unit_conformance tests/unit_loadtests tests/golden tests/model tests/fuzz tests/simulator tests/test_tidy.py tests/test_scheduling.py tests/test_locks.py tests/test_documentation.py tests/test_workflows.py
 
 .PHONY: docs
@@ -123,7 +123,7 @@ site-serve: .tools/docs/installed ## Serve the documentation site at http://127.
 	touch $@
 
 .PHONY: coverage
-coverage: .tools/coverage/installed ## Line coverage of the unit tests, by file, in dist/coverage
+coverage: .tools/coverage/installed ## Write the line coverage of the unit tests to dist/coverage
 	@export PYTHONPATH=$$PWD/.tools/coverage
 	$(MAKE) --no-print-directory unit PYTEST=".venv/bin/python -m coverage run -m pytest"
 	.venv/bin/python -m coverage html --quiet
@@ -135,70 +135,70 @@ coverage: .tools/coverage/installed ## Line coverage of the unit tests, by file,
 	touch $@
 
 .PHONY: search
-search: .venv/installed ## Property tests and decoders with new random examples (TIMES=20)
+search: .venv/installed ## Run the property tests and fuzz the decoders with new random examples (TIMES=20)
 	@for time in $$(seq $(or $(TIMES),1)); do
 		$(PYTEST) tests -m hypothesis --hypothesis-profile search -n 2 -q
 		.venv/bin/python -m tests.fuzz --seconds 60
 	done
 
 .PHONY: simulate
-simulate: .venv/installed ## Simulated nodes and clusters with crashes, from seeds (SEEDS=1..1000 for a long run)
+simulate: .venv/installed ## Run seeded simulations of nodes and clusters with crashes (SEEDS=1..1000 for a long run)
 	@$(if $(SEEDS),.venv/bin/python -m tests.simulation $(SEEDS),$(PYTEST) tests/simulation)
 
 .PHONY: storage
-storage: .venv/installed ## Power cuts at every operation, mutants, bit rot (EXHAUSTIVE=1 for all of it)
+storage: .venv/installed ## Test storage against power cuts, mutations and bit rot (EXHAUSTIVE=1 runs every case)
 	@$(if $(EXHAUSTIVE),RUCKET_STORAGE_EXHAUSTIVE=1) $(PYTEST) tests/storage
 
 .PHONY: functional
-functional: .venv/installed ## S3 by boto3 and raw HTTP against a real server
+functional: .venv/installed ## Test the S3 API of a real server with boto3 and raw HTTP
 	@$(PYTEST) tests/functional
 
 .PHONY: clients
-clients: .venv/installed ## boto3, aws, rclone, s3cmd, restic and s3fs against a real server
+clients: .venv/installed ## Test a real server with boto3, aws, rclone, s3cmd, restic and s3fs
 	@$(PYTEST) tests/clients
 
 .PHONY: crash
-crash: .venv/installed ## kill -9 cycles against a real server (CYCLES=200 for the long run)
+crash: .venv/installed ## Run kill -9 cycles against a real server (CYCLES=200 for a long run)
 	@RUCKET_CRASH_CYCLES="$(or $(CYCLES),12)" $(PYTEST) tests/crash -s
 
 .PHONY: deploy-test
-deploy-test: tools ## The real Pulumi engine: up, change, heal, grow, destroy
+deploy-test: tools ## Test deployment with the real Pulumi engine: create, update, repair, grow and destroy
 	@$(PYTEST) tests/deploy $(DEPLOYING) -m "not long"
 
 .PHONY: deploy-test-all
-deploy-test-all: tools ## The same with the long tests, as processes and in containers
+deploy-test-all: tools ## Run all deployment tests, including the long tests, with processes and containers
 	@$(PYTEST) tests/deploy $(DEPLOYING)
 	.venv/bin/python -m tests.containers.engine -- $(PYTEST) tests/deploy -k containers $(DEPLOYING)
 
 .PHONY: containers-test
-containers-test: tools ## The image and nodes in containers; installs and starts Docker if there is none (as root)
+containers-test: tools ## Test the image and nodes in containers (as root, installs and starts Docker if it is missing)
 	@.venv/bin/python -m tests.containers.engine -- $(PYTEST) tests/containers tests/deploy -k containers $(DEPLOYING) -m "not long"
 
 .PHONY: chart-test
-chart-test: .venv/installed ## The Helm chart: lint, and what it makes of its values (gets Helm by micromamba if there is none)
+chart-test: .venv/installed ## Lint the Helm chart and test its rendered manifests (installs Helm with micromamba if it is missing)
 	@helm=$$($(PLATFORM).tools.helm)
 	"$$helm" lint --strict --quiet infra/charts/rucket
 	$(PYTEST) tests/charts
 
 .PHONY: kubernetes-test
-kubernetes-test: .venv/installed ## The chart on a local Kubernetes, with a power cut (as root); with IMAGE=REPOSITORY:TAG [VALUES=FILE] on the one that kubectl uses
-ifeq ($(origin IMAGE),command line) # a variable of the shell by that name is no leave to use kubectl's context
+kubernetes-test: .venv/installed ## Test the chart with a power cut on a local Kubernetes (as root). IMAGE=REPOSITORY:TAG [VALUES=FILE] tests the current kubectl context instead
+ifeq ($(origin IMAGE),command line) # An environment variable named IMAGE must not select kubectl's context.
 	@IMAGE="$(IMAGE)" VALUES="$(VALUES)" $(PYTEST) tests/kubernetes/test_on_a_cluster.py
 else
 	@.venv/bin/python -m tests.kubernetes.local $(PYTEST) tests/kubernetes/test_power_cut.py
 endif
 
 .PHONY: kubernetes-test-all
-kubernetes-test-all: tools ## All tests on a local Kubernetes: the manual's commands, certificates, an ingress, full volumes, regions by a stack file, chaos (as root)
+kubernetes-test-all: tools ## Run all tests on a local Kubernetes: documented commands, certificates, ingress, full volumes, stack files and chaos (as root)
 	@.venv/bin/python -m tests.kubernetes.downloads
 	.venv/bin/python -m tests.kubernetes.local $(PYTEST) tests/kubernetes $(ARGS)
 
 .PHONY: kubernetes-proof
-kubernetes-proof: tools ## What clients notice while ten pods grow, upgrade, reboot, are lost and cut off (ARGS="--steps grow reboot --cut-s 60")
+kubernetes-proof: tools ## Measure client impact while a ten-pod cluster is expanded, upgraded, rebooted, damaged and partitioned (ARGS="--steps grow reboot --cut-s 60")
 	@.venv/bin/python -m tests.kubernetes.local .venv/bin/python -m tests.kubernetes.proof $(ARGS)
 
 .PHONY: chart-files
-chart-files: .venv/installed ## Renew the chart's copies of alerts and dashboards, and the manifest for clusters without Helm
+chart-files: .venv/installed ## Update the chart's copies of the alerts and dashboards, and the manifest for clusters without Helm
 	@helm=$$($(PLATFORM).tools.helm)
 	cp platform/monitoring/alerts.yaml infra/charts/rucket/files/alerts.yaml
 	cp platform/monitoring/dashboards/*.json infra/charts/rucket/files/dashboards/
@@ -211,20 +211,20 @@ installed-test: tools ## Install the wheel outside the checkout and deploy from 
 	@$(PYTEST) tests/installed
 
 .PHONY: hosts-test
-hosts-test: tools ## A region on three local machines, by SSH, and the tests of `installed-test` (as root; needs systemd-container and openssh-server, and for two tests haproxy, nginx and libnginx-mod-stream)
+hosts-test: tools ## Deploy a region to three local machines over SSH, and run `installed-test` (needs root, systemd-container and openssh-server. Two tests need haproxy, nginx and libnginx-mod-stream)
 	@$(PYTEST) tests/hosts tests/installed -m "not long"
 
 .PHONY: hosts-test-all
-hosts-test-all: tools ## The same with the long tests: bad input, faults, a team, hosts without Python (also podman, crun, docker, jq and libfaketime)
+hosts-test-all: tools ## Run all host tests, including bad input, faults, team use and hosts without Python (also needs podman, crun, docker, jq and libfaketime)
 	@$(PYTEST) tests/hosts
 
 .PHONY: hosts-proof
-hosts-proof: tools ## What clients notice while ten hosts grow, upgrade, reboot, are lost and cut off (ARGS="--steps grow reboot --cut-s 60")
+hosts-proof: tools ## Measure client impact while a ten-host cluster is expanded, upgraded, rebooted, damaged and partitioned (ARGS="--steps grow reboot --cut-s 60")
 	@.venv/bin/python -m tests.hosts.proof $(ARGS)
 
 .PHONY: monitoring-test
-monitoring-test: ## Alert rules against healthy and broken fleets (needs promtool, of Debian's package prometheus)
-	@command -v promtool >/dev/null || { echo "promtool isn't installed: apt install prometheus, or take it from Prometheus' release" >&2; exit 1; }
+monitoring-test: ## Test the alert rules against healthy and broken fleets (needs promtool, from the Debian package prometheus)
+	@command -v promtool >/dev/null || { echo "promtool is not installed. Run 'apt install prometheus', or download a Prometheus release." >&2; exit 1; }
 	promtool check config platform/monitoring/prometheus.yaml
 	promtool test rules platform/monitoring/*_test.yaml
 
@@ -234,23 +234,23 @@ format: .venv/installed ## Format the code
 	@.venv/bin/ruff check --fix --quiet . || true
 
 .PHONY: lint
-lint: .venv/installed ## Ruff: style and hazards
+lint: .venv/installed ## Check formatting and lint the code with Ruff
 	@.venv/bin/ruff format --check .
 	@.venv/bin/ruff check .
 
 .PHONY: types
-types: .venv/installed ## mypy --strict
+types: .venv/installed ## Check types with mypy --strict
 	@.venv/bin/mypy
 
 .PHONY: layers
-layers: .venv/installed ## Import contracts between layers
+layers: .venv/installed ## Check the import contracts between layers
 	@.venv/bin/lint-imports
 
 .PHONY: check
-check: lint types layers ## All three: lint, types, layers
+check: lint types layers ## Run lint, types and layers
 
 .PHONY: lock
-lock: ## Resolve the dependencies anew into platform/locks (needs uv on PATH)
+lock: ## Regenerate the lock files in platform/locks (needs uv on PATH)
 	@printf 'hatchling\neditables\n' | uv pip compile pyproject.toml - --extra platform --group dev --universal --generate-hashes --no-emit-index-url --python-version 3.11 --no-header --no-annotate --no-strip-extras -q -o platform/locks/dev.txt
 	@uv pip compile pyproject.toml -c platform/locks/dev.txt --universal --generate-hashes --no-emit-index-url --python-version 3.11 --no-header --no-annotate --no-strip-extras -q -o platform/locks/server.txt
 	@for group in audit coverage docs; do uv pip compile --group $$group --universal --generate-hashes --no-emit-index-url --python-version 3.11 --no-header --no-annotate --no-strip-extras -q -o platform/locks/$$group.txt; done
@@ -259,19 +259,19 @@ lock: ## Resolve the dependencies anew into platform/locks (needs uv on PATH)
 ##@ Dependencies and releases
 
 .PHONY: audit
-audit: .tools/audit/installed ## Known vulnerabilities of all locked packages (asks PyPI)
+audit: .tools/audit/installed ## Check all locked packages for known vulnerabilities (queries PyPI)
 	@.tools/audit/bin/pip-audit --disable-pip --require-hashes --progress-spinner off -r platform/locks/dev.txt
 
 .PHONY: licenses
-licenses: .tools/audit/installed ## Licences of the server's dependencies; fails on one that pyproject.toml doesn't allow
+licenses: .tools/audit/installed ## List the licences of the server's dependencies, and fail if pyproject.toml does not allow one
 	@packages=$$(sed -nE 's/^([a-z0-9-]+).*==.*/\1/p' platform/locks/server.txt)
 	.tools/audit/bin/pip-licenses --python .venv/bin/python --order license --packages $$packages
 
 .PHONY: release
-release: .tools/audit/installed ## Wheel and bill of materials in dist/release (TAG=v0.1.0 has to name the version)
+release: .tools/audit/installed ## Build the wheel and the bill of materials in dist/release (TAG=v0.1.0 must match the version)
 	@rm -rf dist/release
 	.venv/bin/python -m pip wheel --quiet --disable-pip-version-check --no-deps --no-build-isolation --wheel-dir dist/release .
-	$(if $(TAG),test -f "dist/release/rucket-$(TAG:v%=%)-py3-none-any.whl" || { echo "$(TAG) isn't the version in pyproject.toml: $$(ls dist/release)" >&2; exit 1; })
+	$(if $(TAG),test -f "dist/release/rucket-$(TAG:v%=%)-py3-none-any.whl" || { echo "$(TAG) does not match the version in pyproject.toml. The build produced $$(ls dist/release)" >&2; exit 1; })
 	.tools/audit/bin/python -W ignore -m cyclonedx_py requirements --pyproject pyproject.toml --output-file dist/release/rucket.cdx.json platform/locks/server.txt
 	ls dist/release
 
@@ -284,36 +284,36 @@ release-bundle: .venv/installed ## Combine dist/images into one image and packag
 	.tools/audit/bin/python -m pip install --quiet --disable-pip-version-check --require-hashes -r $<
 	touch $@
 
-##@ Proof kits
+##@ Test harnesses
 
 .PHONY: conformance
-conformance: .venv/installed ## Ceph's s3-tests: make conformance SUITE=path-or-url [ARGS="--select D2 --endpoint URL --users FILE"]
+conformance: .venv/installed ## Run Ceph's s3-tests: make conformance SUITE=path-or-url [ARGS="--select D2 --endpoint URL --users FILE"]
 	@.venv/bin/python -m conformance run --suite "$(SUITE)" $(ARGS)
 
 .PHONY: load
-load: .venv/installed ## Load tests: make load [PROFILE=mixed] [ARGS="--shape knee --endpoint URL --thresholds FILE"]
+load: .venv/installed ## Run load tests: make load [PROFILE=mixed] [ARGS="--shape knee --endpoint URL --thresholds FILE"]
 	@.venv/bin/python -m loadtests run $(or $(PROFILE),mixed) $(ARGS)
 
 .PHONY: chaos
-chaos: .venv/installed ## Faults under load: make chaos [SCENARIOS="kill-all latency"] [ARGS="--endpoint URL"]
+chaos: .venv/installed ## Inject faults under load: make chaos [SCENARIOS="kill-all latency"] [ARGS="--endpoint URL"]
 	@.venv/bin/python -m chaos run $(or $(SCENARIOS),all) $(ARGS)
 
 .PHONY: planted
-planted: .venv/installed ## Plant faults in copies of Rucket, and show which tests find each, and how fast
+planted: .venv/installed ## Run mutation tests, and show which tests detect each mutation and how quickly
 	@.venv/bin/python -m tests.planted
 
 ##@ Measurement
 
 .PHONY: bench
-bench: .venv/installed ## Speed, with ratios to peers: make bench ARGS="--peer minio=http://127.0.0.1:9100,KEY,SECRET"
+bench: .venv/installed ## Compare speed with other stores: make bench ARGS="--peer minio=http://127.0.0.1:9100,KEY,SECRET"
 	@.venv/bin/python -m loadtests.bench $(ARGS)
 
 .PHONY: bench-engines
-bench-engines: .venv/installed ## SQLite beside LMDB, on the index's own rows
+bench-engines: .venv/installed ## Compare SQLite with LMDB on the rows of the metadata index
 	@.venv/bin/python -m tests.benchmarks.engines $(ARGS)
 
 .PHONY: bench-requests
-bench-requests: .venv/installed ## CPU time of requests in gateway and node processes, without HTTP: make bench-requests ARGS="--only LIST --profile"
+bench-requests: .venv/installed ## Measure CPU time per request in gateway and node processes, without HTTP: make bench-requests ARGS="--only LIST --profile"
 	@.venv/bin/python -m tests.benchmarks.request_path $(ARGS)
 
 .PHONY: requests-gate
@@ -321,11 +321,11 @@ requests-gate: .venv/installed ## Fail if a request calls many more functions th
 	@.venv/bin/python -m tests.benchmarks.request_gate $(ARGS)
 
 .PHONY: bench-blobs
-bench-blobs: .venv/installed ## Durable blobs a second, as files and in segments
+bench-blobs: .venv/installed ## Measure durable blob writes per second, as files and in segments
 	@.venv/bin/python -m tests.benchmarks.blob_writes $(ARGS)
 
 .PHONY: bench-objects
-bench-objects: .venv/installed ## Millions of small objects in one node's store: make bench-objects ARGS="--objects 10000000"
+bench-objects: .venv/installed ## Measure one node's store with millions of small objects: make bench-objects ARGS="--objects 10000000"
 	@.venv/bin/python -m tests.benchmarks.small_objects_store $(ARGS)
 
 .PHONY: bench-gate
@@ -333,25 +333,25 @@ bench-gate: .venv/installed ## Fail if requests take more CPU time than the stor
 	@.venv/bin/python -m loadtests.bench --quick --rounds 4 --seconds 1 --only '^16 clients ((PUT|GET) (1|64) KiB|HEAD|DELETE|LIST)' --cpu-gate loadtests/bench/cpu_baseline.json $(ARGS)
 
 .PHONY: bench-cluster
-bench-cluster: .venv/installed ## A cluster: death and loss of a node, speed beside a single server: make bench-cluster ARGS="--minio FILE --report DIR"
+bench-cluster: .venv/installed ## Measure a cluster's failover, repair and throughput: make bench-cluster ARGS="--minio FILE --report DIR"
 	@.venv/bin/python -m loadtests.bench.cluster $(ARGS)
 
 .PHONY: bench-growth
-bench-growth: .venv/installed ## Throughput of 1 to 7 nodes with the same CPU each, and the limits of larger clusters; needs root
+bench-growth: .venv/installed ## Measure the throughput of 1 to 7 nodes with equal CPU shares, and estimate the limits of larger clusters (needs root)
 	@.venv/bin/python -m loadtests.bench.growth $(ARGS)
 
 .PHONY: bench-budget
-bench-budget: .venv/installed ## System calls, messages and syncs of one request to a cluster; needs strace
+bench-budget: .venv/installed ## Count the system calls, messages and syncs of one request to a cluster (needs strace)
 	@.venv/bin/python -m loadtests.bench.request_budget $(ARGS)
 
 .PHONY: budget-gate
-budget-gate: .venv/installed ## Fail if a request to a cluster takes more of them than the stored budget; needs strace
+budget-gate: .venv/installed ## Fail if a request to a cluster exceeds the stored budget of system calls, messages and syncs (needs strace)
 	@.venv/bin/python -m loadtests.bench.request_budget --most loadtests/bench/request_budget.json $(ARGS)
 
 .PHONY: bench-regions
-bench-regions: .venv/installed ## Two regions: lag, catching up, loss of a region: make bench-regions ARGS="--minio FILE --mc FILE"
+bench-regions: .venv/installed ## Measure replication lag, catch-up and failover of two regions: make bench-regions ARGS="--minio FILE --mc FILE"
 	@.venv/bin/python -m loadtests.bench.regions $(ARGS)
 
 .PHONY: bench-memory
-bench-memory: .venv/installed ## PSS of all processes with a million objects, and for each idle connection
+bench-memory: .venv/installed ## Measure the memory (PSS) of all processes with a million objects, and per idle connection
 	@.venv/bin/python -m loadtests.bench.memory $(ARGS)

@@ -14,7 +14,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Region {{ $labels.region }} is down
-          description: No node of it answers Prometheus.
+          description: Prometheus cannot scrape any node of this region.
           runbook: docs/operations/troubleshooting.md#the-server-doesnt-start
       - alert: RucketRegionAbsent
         # A pod that is Pending or deleted is not a target, so its `up` disappears instead of becoming 0.
@@ -31,7 +31,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.node }} of region {{ $labels.region }} is down
-          description: "{{ $labels.instance }} doesn't answer Prometheus."
+          description: Prometheus cannot scrape {{ $labels.instance }}.
           runbook: docs/operations/troubleshooting.md#the-server-doesnt-start
       - alert: RucketProcessMissing
         expr: |
@@ -47,7 +47,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Process {{ $labels.role }} of node {{ $labels.node }} in region {{ $labels.region }} is missing
-          description: It ends again and again, or doesn't start. The server's log says why.
+          description: The process keeps exiting or does not start. Check the server log for the cause.
           runbook: docs/operations/troubleshooting.md#it-runs-and-says
       - alert: RucketInternalErrors
         # The second half catches a server's first error, because a series that starts at 1 shows no increase.
@@ -59,15 +59,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Internal errors on node {{ $labels.node }} of region {{ $labels.region }}
-          description: Requests were answered 500. The server's log has "failed, request id" for each.
+          description: Requests failed with status 500. Search the server log for "failed, request id".
           runbook: docs/operations/troubleshooting.md#alerts
       - alert: RucketRequestsShed
         expr: sum by (region, node) (increase(rucket_requests_total{operation="Shed"}[5m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Overload of node {{ $labels.node }} in region {{ $labels.region }}
-          description: "Requests answered SlowDown in 5 minutes: {{ $value | humanize }}. There are more clients than it can take."
+          summary: Node {{ $labels.node }} in region {{ $labels.region }} is overloaded
+          description: The node rejected {{ $value | humanize }} requests with SlowDown in 5 minutes. Reduce the load or add capacity.
           runbook: docs/operations/sizing.md#limits
 
   - name: rucket-devices
@@ -78,15 +78,15 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Device {{ $labels.path }} of node {{ $labels.node }} in region {{ $labels.region }} is {{ $labels.state }}
-          description: A failed device is only read. Objects on a lost one are there only if other nodes have them.
+          description: A failed device is read-only. Objects on a lost device are available only if other nodes store them.
           runbook: docs/operations/devices.md#when-a-device-fails
       - alert: RucketDeviceHanging
         expr: rucket_storage_device_hanging > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Device {{ $labels.device }} of node {{ $labels.node }} in region {{ $labels.region }} hangs
-          description: It doesn't answer, so that what is on it can't be read. dmesg may say why.
+          summary: Device {{ $labels.device }} of node {{ $labels.node }} in region {{ $labels.region }} is unresponsive
+          description: I/O on the device does not complete, so its data cannot be read. Check dmesg for the cause.
           runbook: docs/operations/devices.md#when-a-device-fails
       - alert: RucketDeviceNearlyFull
         # Above 85% usage, a node does not take over the replicas of a failed node (cluster.repair_fill_max).
@@ -97,7 +97,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Device {{ $labels.path }} of node {{ $labels.node }} in region {{ $labels.region }} is nearly full
-          description: "{{ $value | humanizePercentage }} of it are free."
+          description: The device has {{ $value | humanizePercentage }} free space.
           runbook: docs/operations/devices.md#when-a-disk-is-full
       - alert: RucketDeviceFull
         expr: |
@@ -107,7 +107,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Device {{ $labels.path }} of node {{ $labels.node }} in region {{ $labels.region }} is full
-          description: "{{ $value | humanizePercentage }} of it are free. Without room, writes are answered 503."
+          description: The device has {{ $value | humanizePercentage }} free space. Writes fail with status 503 when no space is left.
           runbook: docs/operations/devices.md#when-a-disk-is-full
       - alert: RucketGarbageOld
         # One hour more than the default storage.garbage.reader_lease_s. All nodes of a cluster report
@@ -123,8 +123,8 @@ groups:
         expr: rucket_storage_device_undrainable > 0
         labels: {severity: warning}
         annotations:
-          summary: Device {{ $labels.device }} of node {{ $labels.node }} in region {{ $labels.region }} can't be drained
-          description: "{{ $value }} blobs or segments on it are damaged. Don't take it away yet."
+          summary: Device {{ $labels.device }} of node {{ $labels.node }} in region {{ $labels.region }} cannot be drained
+          description: The device holds {{ $value }} damaged blobs or segments. Do not remove the device yet.
           runbook: docs/operations/devices.md#taking-a-device-out
 
   - name: rucket-integrity
@@ -134,7 +134,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Corruption ({{ $labels.kind }}) on node {{ $labels.node }} of region {{ $labels.region }}
-          description: The scrubber found stored data damaged. The server's log names it.
+          description: The scrubber found corrupt data. The server log identifies the affected data.
           runbook: docs/operations/integrity.md#when-something-is-found
       - alert: RucketScrubLate
         # Two scrub cycles of 7 days. If you change storage.scrub.cycle_days, use twice that value here.
@@ -149,15 +149,15 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: Scrubber of node {{ $labels.node }} in region {{ $labels.region }} is late
-          description: It ended no cycle for 14 days. Raise storage.scrub.max_bytes_per_s.
+          summary: Scrub of node {{ $labels.node }} in region {{ $labels.region }} is overdue
+          description: The scrubber has not completed a cycle for 14 days. Raise storage.scrub.max_bytes_per_s.
           runbook: docs/operations/integrity.md#the-scrubber
       - alert: RucketCheckpointsFail
         expr: increase(rucket_checkpoint_failed_total[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: Checkpoints on node {{ $labels.node }} of region {{ $labels.region }} fail
-          description: The log grows until one succeeds. The server's log says why.
+          summary: Checkpoints are failing on node {{ $labels.node }} of region {{ $labels.region }}
+          description: The write-ahead log grows until a checkpoint succeeds. Check the server log for the cause.
           runbook: docs/operations/troubleshooting.md#alerts
 
   - name: rucket-cluster
@@ -167,32 +167,32 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Leader of region {{ $labels.region }} is missing
-          description: No node knows of one, so that nothing is answered.
+          summary: Region {{ $labels.region }} has no leader
+          description: No node reports a Raft leader, so the cluster cannot serve requests.
           runbook: docs/operations/troubleshooting.md#alerts
       - alert: RucketQuorumOutOfReach
         expr: rucket_cluster_voters_in_reach <= floor(rucket_cluster_voters / 2)
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Quorum of region {{ $labels.region }} is out of reach of node {{ $labels.node }}
-          description: "Voters that it reaches: {{ $value }}. That is no majority, so it answers 503."
+          summary: Node {{ $labels.node }} of region {{ $labels.region }} cannot reach a quorum
+          description: The node reaches only {{ $value }} of the voters. Without a majority, it returns status 503.
           runbook: docs/operations/troubleshooting.md#alerts
       - alert: RucketVoterOutOfReach
         expr: max by (region) (rucket_cluster_voters - rucket_cluster_voters_in_reach) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Voters of region {{ $labels.region }} are out of reach
-          description: "Away: {{ $value }}. Until they are back, fewer nodes may be lost."
+          summary: Voters of region {{ $labels.region }} are unreachable
+          description: "Unreachable voters: {{ $value }}. The cluster tolerates fewer node failures until they return."
           runbook: docs/operations/cluster.md#a-node-that-stays-away
       - alert: RucketNodeOutOfReach
         expr: count by (region, exported_node) (rucket_cluster_node_in_reach == 0)
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.exported_node }} of region {{ $labels.region }} is out of reach
-          description: "Nodes that don't reach it: {{ $value }}."
+          summary: Node {{ $labels.exported_node }} of region {{ $labels.region }} is unreachable
+          description: This node is unreachable from {{ $value }} of its peers.
           runbook: docs/operations/cluster.md#a-node-that-stays-away
       - alert: RucketNodeWithoutPod
         expr: |
@@ -210,16 +210,16 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.node }} of region {{ $labels.region }} isn't ready
-          description: It lacks metadata that others have, and answers 503.
+          summary: Node {{ $labels.node }} of region {{ $labels.region }} is not ready
+          description: The node is missing metadata that its peers have, so it returns status 503.
           runbook: docs/operations/cluster.md#damaged-or-outdated-metadata
       - alert: RucketNodeBehind
         expr: max by (region, exported_node) (rucket_cluster_behind_entries) > 10000
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.exported_node }} of region {{ $labels.region }} falls behind
-          description: It lacks {{ $value }} entries of the replicated log.
+          summary: Node {{ $labels.exported_node }} of region {{ $labels.region }} is falling behind
+          description: The node is {{ $value }} entries behind in the Raft log.
           runbook: docs/operations/troubleshooting.md#alerts
       - alert: RucketNodeClockWrong
         expr: max by (region, exported_node) (abs(rucket_cluster_clock_deviation_seconds)) > 0.5
@@ -227,14 +227,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Clock of node {{ $labels.exported_node }} in region {{ $labels.region }} is wrong
-          description: It is {{ $value | humanizeDuration }} from those of the majority. Mend its NTP.
+          description: The clock differs from the majority of the cluster by {{ $value | humanizeDuration }}. Check NTP on the node.
           runbook: docs/operations/troubleshooting.md#alerts
       - alert: RucketConnectionsRefused
         expr: increase(rucket_cluster_refused_connections_total[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: Connections to node {{ $labels.node }} of region {{ $labels.region }} are refused ({{ $labels.reason }})
-          description: cluster.secret, cluster.peer_keys or cluster.peers of two nodes differ, or another program uses the port. The server's log has its address.
+          description: Two nodes have different values of cluster.secret, cluster.peer_keys or cluster.peers, or another program is connecting to the port. The server log shows the remote address.
           runbook: docs/operations/troubleshooting.md#it-runs-and-says
       - alert: RucketReplicasMissing
         expr: sum by (region) (rucket_repair_missing_blobs) > 0
@@ -242,15 +242,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Replicas of {{ $value }} blobs are missing in region {{ $labels.region }}
-          description: Objects are under-replicated, and survive the loss of fewer nodes.
+          description: Objects are under-replicated and tolerate fewer node failures.
           runbook: docs/operations/cluster.md#a-node-that-stays-away
       - alert: RucketFragmentsUnfit
         expr: sum by (region) (rucket_repair_unfit_blobs) > 0
         for: 6h
         labels: {severity: warning}
         annotations:
-          summary: Fragments of {{ $value }} blobs in region {{ $labels.region }} are more than there are nodes
-          description: They aren't written anew. The log of the node that leads says why.
+          summary: Region {{ $labels.region }} has {{ $value }} blobs with more fragments than nodes
+          description: These erasure-coded blobs have not been re-encoded for the smaller cluster. Check the leader's log for the cause.
           runbook: docs/operations/cluster.md#adding-and-removing-nodes
       - alert: RucketBlobsLost
         expr: rucket_repair_unrecoverable_blobs > 0 or increase(rucket_repair_lost_blobs_total[1h]) > 0
@@ -267,8 +267,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Replication from region {{ $labels.region }} to {{ $labels.exported_region }} lags
-          description: "{{ $value | humanizeDuration }} of changes would be lost with region {{ $labels.region }}. `rucket geo status` there says why."
+          summary: Replication from region {{ $labels.region }} to {{ $labels.exported_region }} is lagging
+          description: Losing region {{ $labels.region }} would lose {{ $value | humanizeDuration }} of changes. Run `rucket geo status` in that region to find the cause.
           runbook: docs/operations/regions.md#replicating-regions
       - alert: RucketRegionClockWrong
         expr: rucket_hlc_ahead_seconds > 0.5 and increase(rucket_hlc_waits_total[10m]) > 0
@@ -276,15 +276,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Clock of region {{ $labels.region }} is ahead of {{ $labels.exported_region }}
-          description: By {{ $value | humanizeDuration }}. Its writes arrive late, and win where they shouldn't. Mend NTP in both.
+          description: The clock is ahead by {{ $value | humanizeDuration }}. Writes from this region replicate late and can override newer writes. Check NTP in both regions.
           runbook: docs/operations/regions.md#what-regions-promise
       - alert: RucketBucketReplicationBehind
         expr: max by (region, target) (rucket_bucket_replication_lag_seconds) > 900
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Replication of buckets from region {{ $labels.region }} to {{ $labels.target }} lags
-          description: By {{ $value | humanizeDuration }}. The target is away, or too slow.
+          summary: Bucket replication from region {{ $labels.region }} to {{ $labels.target }} is lagging
+          description: The lag is {{ $value | humanizeDuration }}. The target is down or too slow.
           runbook: docs/operations/bucket-replication.md#what-is-promised
       - alert: RucketBucketReplicationFailed
         expr: |
@@ -294,8 +294,8 @@ groups:
             and on (instance) up{job="rucket"} offset 10m == 1
         labels: {severity: warning}
         annotations:
-          summary: Replication of buckets from region {{ $labels.region }} to {{ $labels.target }} fails
-          description: The target refuses objects for good. The log of node {{ $labels.node }} names them.
+          summary: Bucket replication from region {{ $labels.region }} to {{ $labels.target }} is failing
+          description: The target permanently rejected some objects. The log of node {{ $labels.node }} lists them.
           runbook: docs/operations/bucket-replication.md#what-is-promised
 
   - name: rucket-deliveries
@@ -304,8 +304,8 @@ groups:
         expr: increase(rucket_events_lost_records_total[1h]) > 0
         labels: {severity: critical}
         annotations:
-          summary: Events of region {{ $labels.region }} are lost
-          description: Their receiver was away for longer than the log is kept.
+          summary: Event notifications of region {{ $labels.region }} were lost
+          description: The event receiver was down for longer than log records are retained.
           runbook: docs/operations/events.md#what-is-promised
       - alert: RucketEventsBehind
         expr: |
@@ -314,8 +314,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Backlog of events in region {{ $labels.region }} grows
-          description: Their receiver is away or too slow. It is {{ $value }} records or more.
+          summary: Event backlog in region {{ $labels.region }} is growing
+          description: The event receiver is down or too slow. The backlog is at least {{ $value }} records.
           runbook: docs/operations/events.md#what-is-promised
       - alert: RucketAccessLogLinesLost
         expr: |
@@ -325,16 +325,16 @@ groups:
             and on (instance) up{job="rucket"} offset 10m == 1
         labels: {severity: warning}
         annotations:
-          summary: Access log lines of region {{ $labels.region }} are {{ $labels.outcome }}
-          description: A bucket's target doesn't take them, or too many waited. The log of node {{ $labels.node }} says which.
+          summary: Access log lines of region {{ $labels.region }} were {{ $labels.outcome }}
+          description: The target bucket rejected the lines, or the queue was full. Check the log of node {{ $labels.node }} for the cause.
           runbook: docs/operations/access-logs.md#what-is-promised
       - alert: RucketAccessLogsWait
         expr: rucket_access_log_waiting_seconds > 900
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Access logs on node {{ $labels.node }} of region {{ $labels.region }} wait
-          description: The oldest line has waited for {{ $value | humanizeDuration }}. The server's log says why.
+          summary: Access log delivery is delayed on node {{ $labels.node }} of region {{ $labels.region }}
+          description: The oldest line has been queued for {{ $value | humanizeDuration }}. Check the server log for the cause.
           runbook: docs/operations/troubleshooting.md#alerts
 
   - name: rucket-backups

@@ -29,8 +29,8 @@ IN_FLIGHT_MAX: Final = 4
 OF_CLUSTERS: Final = {
     f"region: {title}"
     for title in (
-        *("Leader", "Voters in reach", "Nodes not ready", "Blobs that lack copies"),
-        *("Nodes in reach", "Entries behind", "Elections", "Clocks", "Repair"),
+        *("Leader", "Reachable voters", "Nodes not ready", "Under-replicated blobs"),
+        *("Node reachability", "Raft log lag", "Elections", "Clocks", "Repair"),
     )
 }
 """Panels that are empty for a region of one node."""

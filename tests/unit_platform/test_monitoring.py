@@ -178,7 +178,7 @@ def test_prometheus_understands_the_queries_of_dashboards(tmp_path: Path) -> Non
 @_needs_promtool
 def test_a_node_that_is_not_ready_adds_no_failed_requests(tmp_path: Path) -> None:
     """Health checks, which it answers 503, may be many more than the requests of clients."""
-    (panel,) = [panel for where, panel in _panels() if where == "fleet.json: Requests that fail"]
+    (panel,) = [panel for where, panel in _panels() if where == "fleet.json: Failed requests"]
     rises = {("Health", 503): 600, ("GetObject", 200): 180, ("GetObject", 500): 60}
     series = [
         {

@@ -54,7 +54,7 @@ def _list(_: argparse.Namespace) -> int:
         print(f"{scenario.name:{width}}  {scenario.about}")
         unmet = unmet_needs(scenario, has_endpoint=False, has_command=False)
         for need in sorted(scenario.needs):
-            note = ": not here, so it would be skipped" if need in unmet else ""
+            note = ": not available here, so the scenario would be skipped" if need in unmet else ""
             print(f"{'':{width}}  needs {need}{note}")
     return 0
 
@@ -85,7 +85,7 @@ def _run(options: argparse.Namespace) -> int:
                 if len(seeds) == 1:
                     raise
                 has_failed = True  # The results of the remaining runs are still useful.
-                one = Judged(drawn, seed, skipped=f"it came to no verdict: {error}")
+                one = Judged(drawn, seed, skipped=f"the run produced no verdict: {error}")
             judged.append(one)
             _say(one)
     name = target.name if target is not None else "Rucket"
@@ -96,7 +96,10 @@ def _run(options: argparse.Namespace) -> int:
     write_folder(options.report, files)
     progress.say(f"report: {options.report / 'index.html'}")
     if all(one.skipped for one in judged):
-        raise ChaosError("none of the scenarios can be run here")
+        raise ChaosError(
+            "none of the scenarios can be run here. Run the `list` command to see their "
+            "requirements."
+        )
     if not all(one.passed for one in judged if not one.skipped):
         return ExitCode.FAILED
     return ExitCode.UNJUDGED if has_failed else ExitCode.PASSED
@@ -119,7 +122,7 @@ def _shortened(scenario: Scenario) -> Scenario:
 def _chosen(names: Sequence[str]) -> list[Scenario]:
     known = {scenario.name: scenario for scenario in SCENARIOS}
     if unknown := [name for name in names if name not in known and name != _ALL]:
-        raise ChaosError(f"there is no scenario {unknown[0]}; there are {', '.join(known)}")
+        raise ChaosError(f"there is no scenario {unknown[0]}. Choose from: {', '.join(known)}")
     if _ALL in names:
         # Host and pod scenarios run only when they are named explicitly.
         return [one for one in SCENARIOS if not one.breaks_stack or one.name in names]
@@ -132,7 +135,7 @@ def _foreign_target(options: argparse.Namespace, progress: Progress) -> Target |
     elif options.endpoint is not None:
         target = endpoint_target(options.endpoint, options.s3_region, options.users)
     elif options.command is not None:
-        raise ChaosError("--command runs the server that --endpoint names: give both")
+        raise ChaosError("--command starts the server at --endpoint, so you must give both options")
     else:
         return None
     if options.command is None:
@@ -168,9 +171,11 @@ def _confirm(stack: str, hosts: Sequence[str]) -> None:
     about = f"stack {stack} keeps its data (data: keep), and {', '.join(hosts)} would be broken"
     if not sys.stdin.isatty():
         raise ChaosError(f"{about}: confirm that with --yes")
-    print(f"{about}: processes killed, a disk filled, a node restarted.", file=sys.stderr)
-    if input("Type the name of the stack to go on: ").strip() != stack:
-        raise ChaosError("that isn't its name; nothing was done")
+    print(
+        f"{about}. The scenarios kill processes, fill a disk and restart a node.", file=sys.stderr
+    )
+    if input("Type the name of the stack to continue: ").strip() != stack:
+        raise ChaosError("the name does not match the stack, so nothing was done")
 
 
 def _judged(
@@ -194,7 +199,7 @@ def _judged(
         return Judged(scenario, seed, skipped=f"needs {'; '.join(unmet)}")
     usually = "1 to 4 min" if scenario.rebalance else f"{scenario.duration_s + 8:.0f} s"
     if scenario.draw is not None:
-        for line in (f"{scenario.name}: the plan of seed {seed}", *plan_lines(scenario)):
+        for line in (f"{scenario.name}: fault plan for seed {seed}", *plan_lines(scenario)):
             progress.say(line)
     with ExitStack() as stack:
         stack.enter_context(progress.step(scenario.name, usually=usually))
@@ -226,12 +231,15 @@ def _say(one: Judged) -> None:
             print(f"    {event.name}: the node was ready {back_s:.1f} s after the repair began")
     for verdict in one.verdicts:
         if verdict.promise == "recovery" and one.scenario.breaks_stack and verdict.kept:
-            print(f"    all requests succeeded {verdict.seen} after it", flush=True)
+            print(f"    all requests succeeded {verdict.seen} after the fault", flush=True)
         if not verdict.kept:
             for problem in verdict.problems:
                 print(f"    {verdict.promise}: {problem}", flush=True)
     if not one.passed and one.busy_share > _BUSY_SHARE:
-        print(f"    {one.busy_share:.0f} processes wanted each core: times may be due to that")
+        print(
+            f"    the machine had {one.busy_share:.0f} runnable processes per core, which may "
+            "have affected the timings"
+        )
 
 
 def _seeds(text: str) -> range:
@@ -240,13 +248,17 @@ def _seeds(text: str) -> range:
     with suppress(ValueError):
         if seeds := range(int(first), int(last if dots else first) + 1):
             return seeds
-    raise argparse.ArgumentTypeError(f"{text} has no seed in it; write 7, or 1..50")
+    raise argparse.ArgumentTypeError(
+        f"{text} contains no seed. Use a number such as 7 or a range such as 1..50."
+    )
 
 
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog=harness_command("chaos", "chaos"), description=__doc__)
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
-    listing = commands.add_parser("list", help="list the scenarios, and what each shows")
+    listing = commands.add_parser(
+        "list", help="list the scenarios and the property that each checks"
+    )
     listing.set_defaults(run=_list)
     run = commands.add_parser("run", help="run scenarios")
     run.set_defaults(run=_run)
@@ -254,7 +266,8 @@ def _parser() -> argparse.ArgumentParser:
         "scenarios",
         nargs="+",
         metavar="SCENARIO",
-        help="names of scenarios, or all; host-* and pod-* break a stack, and run only when named",
+        help="scenario names, or all. The host-* and pod-* scenarios inject faults into a stack "
+        "and run only when named",
     )
     run.add_argument("--report", metavar="DIR", type=Path, default=Path("dist/chaos"))
     run.add_argument(
@@ -262,7 +275,7 @@ def _parser() -> argparse.ArgumentParser:
         type=int,
         choices=MEMBER_COUNTS,
         default=MEMBER_COUNTS[0],
-        help="nodes of the cluster, in scenarios that break one (%(default)s)",
+        help="number of nodes in cluster scenarios (%(default)s)",
     )
     run.add_argument(
         "--short",
@@ -273,11 +286,14 @@ def _parser() -> argparse.ArgumentParser:
         "--seed",
         type=_seeds,
         metavar="N[..M]",
-        help="seed of the clients' choices and of random faults; 1..50: one run with each",
+        help="seed for the workload and for random faults. A range such as 1..50 runs once per "
+        "seed",
     )
     add_options(run)
     run.add_argument(
-        "--yes", action="store_true", help="break a stack without asking, though it keeps data"
+        "--yes",
+        action="store_true",
+        help="inject faults without confirmation, even if the stack keeps its data",
     )
     run.add_argument(
         "--command",

@@ -80,7 +80,7 @@ def _lacking(
         for reader, direct in enumerate(directs):
             if missing := _missing(direct, bucket, shown[direct.meta.endpoint_url]):
                 names = " and ".join(map(member_name, lost[reader]))
-                return f"{member_name(reader)} can't show {missing} without {names}"
+                return f"{member_name(reader)} cannot serve {missing} without {names}"
     return ""
 
 

@@ -93,7 +93,7 @@ def _wait_ready(endpoint: str) -> None:
         wait_until(
             lambda: probe(endpoint, timeout_s=1) is Health.READY,
             timeout_s=_TIMEOUT_S,
-            what="the endpoint of all regions to answer",
+            what="the shared endpoint of all regions to respond",
         )
     except WaitTimeout as error:
         raise FaultError(str(error)) from error

@@ -95,10 +95,10 @@ def play(
     try:
         direct.create_bucket(Bucket=bucket)
     except (ClientError, BotoCoreError) as error:
-        raise ChaosError(f"no bucket can be made at {stage.target.endpoint}: {error}") from error
+        raise ChaosError(f"cannot create a bucket at {stage.target.endpoint}: {error}") from error
     try:
         if scenario.load.keeps_versions and (refusal := _refusal_of_versions(direct, bucket)):
-            reason = f"needs {Need.VERSIONS}: this one answers {refusal}"
+            reason = f"needs {Need.VERSIONS}, but this server responds {refusal}"
             return Judged(scenario, seed, skipped=reason)
         if Need.DEPLOYMENT in scenario.needs:
             await_bucket(directs, bucket, keeps_versions=scenario.load.keeps_versions)
@@ -166,7 +166,7 @@ def _judged(
         return False
 
     with suppress(WaitTimeout):  # The final reads will report the problem.
-        wait_until(answers, timeout_s=_READY_TIMEOUT_S, what="the server to answer again")
+        wait_until(answers, timeout_s=_READY_TIMEOUT_S, what="the server to respond again")
     load = scenario.load
     if Need.DEPLOYMENT in scenario.needs:
         clients.notes.sameness = await_sameness(directs, bucket, scenario.hypothesis.same_s_max)
@@ -208,8 +208,8 @@ def _refusal_of_versions(client: S3Client, bucket: str) -> str:
     except ClientError as error:
         return error.response["Error"]["Code"] or "with an error"
     except BotoCoreError as error:
-        raise ChaosError(f"the server can't be asked to keep versions: {error}") from error
-    return "" if answer.get("VersionId") else "well, but gives a write no version id"
+        raise ChaosError(f"cannot enable versioning on the server: {error}") from error
+    return "" if answer.get("VersionId") else "with success, but returns no version id for a write"
 
 
 def _carry_out(

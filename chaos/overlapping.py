@@ -48,7 +48,7 @@ def carry_out_overlapping(faults: Sequence[Planned], stage: Stage, clients: Clie
                 stopping.wait(_PAUSE_S)
                 continue
             except PlatformError as error:
-                problem = f"it could not begin: {error}"
+                problem = f"the fault could not be injected: {error}"
             break
         if not problem:
             sleep_until(planned.end_s)
@@ -56,7 +56,7 @@ def carry_out_overlapping(faults: Sequence[Planned], stage: Stage, clients: Clie
         try:
             fault.end(stage)
         except PlatformError as error:
-            problem = f"it could not be put right: {error}"
+            problem = f"the fault could not be cleared: {error}"
         return Event(fault.name, started_s, mending_s, clients.now_s(), problem, planned)
 
     with ThreadPoolExecutor(len(faults)) as threads:
@@ -69,5 +69,5 @@ def carry_out_overlapping(faults: Sequence[Planned], stage: Stage, clients: Clie
                 threads.shutdown()
     found = [event for event in events if event is not None]
     if not found:
-        raise ChaosError("no fault could begin: none has found a node to meet")
+        raise ChaosError("no fault could begin, because no suitable node was available")
     return sorted(found, key=lambda event: event.start_s)

@@ -70,7 +70,7 @@ def summary(judged: Sequence[Judged]) -> str:
     if failed:
         text += f"; not {', '.join(failed)}"
     if skipped:
-        text += f"; {skipped} could not be run here"
+        text += f", and {skipped} could not be run here"
     return text + "."
 
 
@@ -138,7 +138,10 @@ def _section(one: Judged) -> Section:
             frozenset(number for number, verdict in enumerate(one.verdicts) if not verdict.kept),
         ),
         *(
-            Log(f"{verdict.promise}: what clients did and saw", "\n".join(verdict.evidence))
+            Log(
+                f"{verdict.promise}: client operations and their results",
+                "\n".join(verdict.evidence),
+            )
             for verdict in one.verdicts
             if verdict.evidence
         ),
@@ -153,7 +156,7 @@ def _section(one: Judged) -> Section:
             (
                 ("seed", str(one.seed)),
                 ("load", f"{scenario.duration_s:g} s"),
-                ("processes that wanted each core", f"{one.busy_share:.1f}"),
+                ("runnable processes per core", f"{one.busy_share:.1f}"),
             )
         )
     )
@@ -167,7 +170,7 @@ def _bands(one: Judged) -> tuple[Band, ...]:
         shows = event.end_s - event.mending_s > _MENDING_SHOWN_S
         bands.append(Band(event.name, event.start_s, event.mending_s if shows else event.end_s))
         if shows:
-            bands.append(Band("being put right", event.mending_s, event.end_s))
+            bands.append(Band("clearing the fault", event.mending_s, event.end_s))
     return tuple(bands)
 
 
@@ -180,7 +183,7 @@ def _latency_chart(one: Judged) -> Chart:
     ]
     series.append(_points("failed", [attempt for attempt in chosen if attempt.error]))
     return Chart(
-        "Latency of each request, with what was wrong meanwhile",
+        "Latency of each request, with the active faults",
         "seconds",
         "ms",
         tuple(series),
@@ -205,7 +208,7 @@ def _rate_chart(one: Judged) -> Chart:
     bad = Counter(int(attempt.ended_s) for attempt in one.attempts if attempt.error)
     axis = tuple(float(second) for second in seconds)
     return Chart(
-        "Requests that ended, each second",
+        "Completed requests per second",
         "seconds",
         "requests",
         (
@@ -222,7 +225,7 @@ def _plan_table(one: Judged) -> Table:
     events = {id(event.planned): event for event in one.events}
     found = [(planned, events.get(id(planned))) for planned in one.scenario.faults]
     return Table(
-        "The plan, and what came of it",
+        "Planned and actual fault times",
         ("fault", "from s", "to s", "began s", "put right from s", "was right s", "problem"),
         tuple(
             (planned.fault.name, planned.start_s, round(planned.end_s, 1), *_what_came(event))
@@ -234,7 +237,7 @@ def _plan_table(one: Judged) -> Table:
 
 def _what_came(event: Event | None) -> tuple[Cell, ...]:
     if event is None:
-        return None, None, None, "left out: no node to meet"
+        return None, None, None, "left out: no suitable node"
     times_s = (event.start_s, event.mending_s, event.end_s)
     return *(round(at_s, 1) for at_s in times_s), event.problem or None
 

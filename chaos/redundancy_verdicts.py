@@ -41,7 +41,9 @@ def _change(seen: Observations, change_problems: Sequence[str]) -> Verdict:
     moved_count = sum(tracked.has_moved for tracked in seen.objects.values())
     problems = [*change_problems, *([] if moved_count else ["no object moved to another node"])]
     surplus_count = sum(has_surplus(tracked.last) for tracked in seen.objects.values())
-    summary = f"{moved_count} objects moved, {surplus_count} still have a surplus"
+    summary = (
+        f"{moved_count} objects moved, {surplus_count} still have surplus replicas or fragments"
+    )
     return verdict_of("cluster change", problems, summary)
 
 

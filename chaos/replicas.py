@@ -161,7 +161,7 @@ def _contents(direct: S3Client, bucket: str, versions: Sequence[VersionName]) ->
 
 def _unseen(direct: S3Client, error: Exception, name: str = "the bucket") -> Picture:
     """Represent a failed request as an entry that never equals another region's entry."""
-    return {name: f"an error of {direct.meta.endpoint_url}: {error}"}
+    return {name: f"an error from {direct.meta.endpoint_url}: {error}"}
 
 
 def _differences(directs: Sequence[S3Client], pictures: Sequence[Picture]) -> list[str]:

@@ -16,18 +16,18 @@ if TYPE_CHECKING:
 class Need(StrEnum):
     """A prerequisite of a scenario."""
 
-    COMMAND = "a server that the kit starts: Rucket, or the one of --command"
-    OWN_SERVER = "a Rucket that the kit starts, since single processes are stopped"
-    CLUSTER = "a cluster of Ruckets that the kit starts"
-    DEPLOYMENT = "several replicating regions that the kit starts"
-    FRONT = "one endpoint before them"
-    HOSTS = "a stack with three nodes or more on hosts (--stack)"
-    PODS = "a stack with three pods or more in Kubernetes (--stack)"
-    SMALL_DISK = "the right to mount a small disk (root)"
-    LOOP_DISK = "the right to mount a disk in a file (root, ext4, a loop device)"
-    SLOW_DISK = "a limit on a disk's writes (root, a loop device, cgroups with blkio or io)"
+    COMMAND = "a server that the harness starts (Rucket, or the server given by --command)"
+    OWN_SERVER = "a Rucket server that the harness starts, because individual processes are stopped"
+    CLUSTER = "a Rucket cluster that the harness starts"
+    DEPLOYMENT = "several replicating regions that the harness starts"
+    FRONT = "a load balancer in front of the regions"
+    HOSTS = "a stack with at least three nodes on hosts (--stack)"
+    PODS = "a stack with at least three pods in Kubernetes (--stack)"
+    SMALL_DISK = "permission to mount a small disk (root)"
+    LOOP_DISK = "permission to mount a disk image (root, ext4, a loop device)"
+    SLOW_DISK = "disk write throttling (root, a loop device, cgroups with blkio or io)"
     FAKE_CLOCK = "libfaketime (Debian: faketime)"
-    VERSIONS = "a server that keeps versions"
+    VERSIONS = "a server that supports versioning"
 
 
 class Fault(Protocol):

@@ -61,13 +61,13 @@ def _again_and_again(fault: Network) -> tuple[Planned, ...]:
 _NETWORK = (
     Scenario(
         "latency",
-        "A slow line costs time and nothing else.",
+        "Network latency slows requests down but causes no errors.",
         (Planned(Network("150 ms", (Toxic("latency", attributes={"latency": 150}),)), 4, 8),),
         hypothesis=_SERVED_ALL_THE_WHILE,
     ),
     Scenario(
         "jitter",
-        "A line whose delay changes from packet to packet costs time and nothing else.",
+        "Latency that varies between packets slows requests down but causes no errors.",
         (
             Planned(
                 Network(
@@ -85,7 +85,7 @@ _NETWORK = (
     ),
     Scenario(
         "bandwidth",
-        "Bodies that trickle at 400 KB/s are neither cut nor refused.",
+        "Bodies that are throttled to 400 KB/s are neither truncated nor rejected.",
         (
             Planned(
                 Network(
@@ -104,7 +104,7 @@ _NETWORK = (
     ),
     Scenario(
         "slicer",
-        "Requests and answers in crumbs of 64 bytes are understood as if whole.",
+        "Requests and responses that arrive in 64-byte pieces are handled correctly.",
         (
             Planned(
                 Network(
@@ -123,7 +123,7 @@ _NETWORK = (
     ),
     Scenario(
         "reset",
-        "A connection that is reset in the middle leaves no half object.",
+        "A connection reset during a request leaves no partial object.",
         _again_and_again(
             Network("resets", (Toxic("reset_peer", toxicity=0.5, attributes={"timeout": 20}),))
         ),
@@ -131,7 +131,7 @@ _NETWORK = (
     ),
     Scenario(
         "reset-upload",
-        "An upload that is reset on its way to the server leaves no half object.",
+        "A connection reset during an upload leaves no partial object.",
         _again_and_again(
             Network(
                 "resets on the way up", (Toxic("reset_peer", "upstream", 0.5, {"timeout": 20}),)
@@ -141,12 +141,12 @@ _NETWORK = (
     ),
     Scenario(
         "cut-answers",
-        "Answers that end after 50 KB are seen to be short, never taken for whole.",
+        "Responses that are cut off after 50 KB are detected as truncated.",
         (Planned(Network("50 KB", (Toxic("limit_data", attributes={"bytes": 50_000}),)), 4, 8),),
     ),
     Scenario(
         "black-hole",
-        "Bytes that vanish in both directions end in a time-out; the outcome stays open.",
+        "Traffic is dropped in both directions. Requests time out with an unknown outcome.",
         (
             Planned(
                 Network(
@@ -164,13 +164,14 @@ _NETWORK = (
     ),
     Scenario(
         "one-way",
-        "Requests arrive, answers don't: what was done stays done, though no client was told.",
+        "Requests arrive but responses are dropped. Completed writes persist, although no client "
+        "receives an acknowledgement.",
         (Planned(Network("no answers", (Toxic("timeout", attributes={"timeout": 0}),)), 5, 5),),
         duration_s=22,
     ),
     Scenario(
         "flapping",
-        "A line that goes down and up again is used whenever it is up.",
+        "The network link goes down and up repeatedly. Requests succeed whenever the link is up.",
         tuple(Planned(Unreachable(), start_s, 1) for start_s in (4.0, 6.5, 9.0, 11.5)),
         duration_s=20,
     ),
@@ -179,7 +180,7 @@ _NETWORK = (
 _PROCESSES = (
     Scenario(
         "kill-all",
-        "kill -9 of the whole server loses nothing that was acknowledged.",
+        "kill -9 of the whole server loses no acknowledged write.",
         (Planned(KillAll(), 5, 1), Planned(KillAll(), 11, 1)),
         duration_s=22,
         hypothesis=Hypothesis(recovery_s_max=_START_S_MAX),
@@ -187,7 +188,7 @@ _PROCESSES = (
     ),
     Scenario(
         "restart-storm",
-        "Killed again right after every start, it still comes back with everything.",
+        "The server is killed right after every start and still recovers all data.",
         tuple(Planned(KillAll(), 4 + 2.5 * number, 0.2) for number in range(5)),
         duration_s=26,
         needs=frozenset({Need.COMMAND}),
@@ -195,7 +196,7 @@ _PROCESSES = (
     ),
     Scenario(
         "kill-node",
-        "The node process is killed; it comes back by itself, commits in doubt included.",
+        "The node process is killed. It restarts automatically and resolves in-doubt commits.",
         (
             Planned(KillOne(Role.NODE), 4, 0),
             Planned(KillOne(Role.NODE), 9, 0),
@@ -204,20 +205,20 @@ _PROCESSES = (
     ),
     Scenario(
         "kill-gateway",
-        "One gateway process is killed; the others serve on.",
+        "One gateway process is killed. The remaining gateways keep serving requests.",
         tuple(Planned(KillOne(Role.GATEWAY), start_s, 0) for start_s in (4.0, 7.0, 10.0)),
         needs=_OWN,
     ),
     Scenario(
         "kill-maintenance",
-        "The maintenance process is killed; clients don't notice.",
+        "The maintenance process is killed. Clients are not affected.",
         tuple(Planned(KillOne(Role.MAINTENANCE), start_s, 0) for start_s in (4.0, 7.0, 10.0)),
         needs=_OWN,
         hypothesis=_SERVED_ALL_THE_WHILE,
     ),
     Scenario(
         "pause-node",
-        "The node process stands still for five seconds: writes wait, reads go on.",
+        "The node process is paused for five seconds. Writes wait and reads continue.",
         (Planned(Pause(Role.NODE), 5, 5),),
         duration_s=22,
         needs=_OWN,
@@ -226,7 +227,7 @@ _PROCESSES = (
     ),
     Scenario(
         "pause-all",
-        "All processes stand still, as on a machine that is suspended, and go on.",
+        "All processes are paused and then resumed, as on a suspended machine.",
         (Planned(Pause(Role.GROUP), 5, 4),),
         duration_s=20,
         needs=_OWN,
@@ -236,7 +237,8 @@ _PROCESSES = (
 _MACHINE = (
     Scenario(
         "disk-full",
-        "With no room left writes are refused and reads go on; with room again all is well.",
+        "While the disk is full, writes are rejected and reads continue. Writes resume when "
+        "space is freed.",
         (Planned(DiskFull(), 5, 6),),
         duration_s=24,
         needs=frozenset({Need.OWN_SERVER, Need.SMALL_DISK}),
@@ -246,7 +248,7 @@ _MACHINE = (
     ),
     Scenario(
         "disk-slow",
-        "A disk that takes 30 writes a second costs time and nothing else.",
+        "A disk that is limited to 30 writes per second slows requests down but causes no errors.",
         (Planned(DiskSlow(30), 5, 8),),
         duration_s=24,
         needs=frozenset({Need.OWN_SERVER, Need.SLOW_DISK}),
@@ -255,8 +257,8 @@ _MACHINE = (
     ),
     Scenario(
         "disk-read-only",
-        "A disk that the kernel takes read-only refuses writes and serves reads; repaired, it has "
-        "all that was acknowledged.",
+        "The kernel remounts the disk read-only. Writes are rejected and reads continue. After "
+        "the repair, every acknowledged write is present.",
         (Planned(DiskReadOnly(), 5, 6),),
         duration_s=26,
         needs=frozenset({Need.OWN_SERVER, Need.LOOP_DISK}),
@@ -265,14 +267,14 @@ _MACHINE = (
     ),
     Scenario(
         "clock-ahead",
-        "The server's clock jumps five minutes ahead and back: nothing goes back in time.",
+        "The server's clock jumps five minutes ahead and back. Timestamps never decrease.",
         (Planned(ClockJump(300), 5, 5),),
         needs=frozenset({Need.OWN_SERVER, Need.FAKE_CLOCK}),
         hypothesis=_SERVED_ALL_THE_WHILE,
     ),
     Scenario(
         "clock-behind",
-        "The server's clock falls five minutes behind: newer versions still look newer.",
+        "The server's clock falls five minutes behind. Newer versions still have newer timestamps.",
         (Planned(ClockJump(-300), 5, 5),),
         needs=frozenset({Need.OWN_SERVER, Need.FAKE_CLOCK}),
         hypothesis=_SERVED_ALL_THE_WHILE,
@@ -282,7 +284,7 @@ _MACHINE = (
 _VERSIONS = (
     Scenario(
         "versions-reset",
-        "Over connections that break no version is lost, changed or out of order.",
+        "Broken connections do not lose, change or reorder any version.",
         _again_and_again(
             Network(
                 "resets both ways",
@@ -298,7 +300,7 @@ _VERSIONS = (
     ),
     Scenario(
         "versions-kill",
-        "kill -9 of the whole server loses, changes and reorders no acknowledged version.",
+        "kill -9 of the whole server does not lose, change or reorder any acknowledged version.",
         (Planned(KillAll(), 5, 1), Planned(KillAll(), 11, 1)),
         duration_s=22,
         hypothesis=Hypothesis(recovery_s_max=_START_S_MAX),
@@ -310,7 +312,7 @@ _VERSIONS = (
 _CLUSTER = (
     Scenario(
         "region-leader-kill",
-        "kill -9 of the leader: the other nodes elect another one, and lose nothing.",
+        "After kill -9 of the leader, the remaining nodes elect a new leader and lose no data.",
         (Planned(At(Whom.LEADER, KillAll()), 5, 6), Planned(At(Whom.LEADER, KillAll()), 17, 3)),
         duration_s=30,
         needs=_MEMBERS,
@@ -318,7 +320,7 @@ _CLUSTER = (
     ),
     Scenario(
         "region-follower-kill",
-        "kill -9 of a follower: clients of other nodes notice nothing.",
+        "kill -9 of a follower does not affect the clients of other nodes.",
         (Planned(At(Whom.FOLLOWER, KillAll()), 5, 6),),
         duration_s=24,
         needs=_MEMBERS,
@@ -326,7 +328,7 @@ _CLUSTER = (
     ),
     Scenario(
         "region-kill-all",
-        "kill -9 of all nodes at once loses nothing that was acknowledged.",
+        "kill -9 of all nodes at once loses no acknowledged write.",
         (Planned(At(Whom.ALL, KillAll()), 5, 1),),
         duration_s=24,
         needs=_MEMBERS,
@@ -334,7 +336,7 @@ _CLUSTER = (
     ),
     Scenario(
         "region-leader-pause",
-        "The leader stands still; when it goes on, it knows that it has lost leadership.",
+        "The leader is paused. When it resumes, it detects that it has lost leadership.",
         (Planned(At(Whom.LEADER, Pause(Role.GROUP)), 5, 8),),
         duration_s=28,
         needs=_MEMBERS,
@@ -342,7 +344,7 @@ _CLUSTER = (
     ),
     Scenario(
         "region-leader-cut-off",
-        "The leader is cut off from the other nodes: it answers nothing outdated.",
+        "The leader is partitioned from the other nodes and serves no stale data.",
         (Planned(CutOff(Whom.LEADER), 5, 8),),
         duration_s=28,
         needs=_MEMBERS,
@@ -350,7 +352,8 @@ _CLUSTER = (
     ),
     Scenario(
         "region-leader-not-heard",
-        "The leader hears the other nodes, and they don't hear it: they elect another one.",
+        "The leader can receive from its peers but cannot send to them. The peers elect a new "
+        "leader.",
         (Planned(CutOff(Whom.LEADER, Way.OUT), 5, 8),),
         duration_s=28,
         needs=_MEMBERS,
@@ -358,7 +361,7 @@ _CLUSTER = (
     ),
     Scenario(
         "region-follower-not-hearing",
-        "A node that hears no other, and is heard, doesn't disturb the cluster.",
+        "A node that can send to its peers but cannot receive does not disrupt the cluster.",
         (Planned(CutOff(Whom.FOLLOWER, Way.IN), 5, 8),),
         duration_s=28,
         needs=_MEMBERS,
@@ -366,7 +369,7 @@ _CLUSTER = (
     ),
     Scenario(
         "region-slow-member",
-        "A node that is 200 ms away doesn't slow down the majority.",
+        "A node with 200 ms of network latency does not slow down the majority.",
         (Planned(Far(Whom.FOLLOWER, 200), 5, 8),),
         duration_s=20,
         needs=_MEMBERS,
@@ -374,15 +377,15 @@ _CLUSTER = (
     ),
     Scenario(
         "region-split",
-        "Split into parts without a majority, no node answers anything outdated; joined, all go "
-        "on.",
+        "The cluster is partitioned with no majority, and no node serves stale data. All nodes "
+        "resume when the partition heals.",
         (Planned(Split(), 5, 8),),
         duration_s=28,
         needs=_MEMBERS,
     ),
     Scenario(
         "region-disk-lost",
-        "A node that comes back with an empty disk is filled again, while the others go on.",
+        "A node that returns with an empty disk is backfilled while its peers keep serving.",
         (Planned(At(Whom.FOLLOWER, LoseDisk()), 5, 3),),
         duration_s=26,
         needs=_MEMBERS,
@@ -390,7 +393,7 @@ _CLUSTER = (
     ),
     Scenario(
         "region-old-copy",
-        "A node that starts from an old copy of its disk is filled again, and nothing is lost.",
+        "A node that starts from an old copy of its disk catches up, and no data is lost.",
         (Planned(At(Whom.FOLLOWER, RestoreSnapshot()), 4, 8),),
         duration_s=30,
         needs=_MEMBERS,
@@ -398,7 +401,7 @@ _CLUSTER = (
     ),
     Scenario(
         "region-log-damaged",
-        "A node with a damaged log is filled by the other nodes, without a command.",
+        "A node with a corrupt log recovers from its peers automatically.",
         (Planned(At(Whom.FOLLOWER, DamageLog()), 5, 3),),
         duration_s=26,
         needs=_MEMBERS,
@@ -406,8 +409,8 @@ _CLUSTER = (
     ),
     Scenario(
         "region-node-removed",
-        "A healthy node is removed while another one is away, then the leader dies: nothing is "
-        "lost, the cluster goes on, and the removed node comes back as a new one.",
+        "A healthy node is removed while another node is down, and then the leader is killed. "
+        "The cluster continues without data loss, and the removed node rejoins as a new node.",
         (
             Planned(At(Members((4,)), KillAll()), 4, 12),
             Planned(Remove(Members((3,))), 7, 20),
@@ -420,8 +423,8 @@ _CLUSTER = (
     ),
     Scenario(
         "region-member-stays-away",
-        "One of five nodes stays away, and another one loses its disk: the others make their "
-        "replicas, and nothing is lost.",
+        "One of five nodes stays down, and another node loses its disk. The remaining nodes "
+        "rebuild the missing replicas, and no data is lost.",
         (
             Planned(At(Members((4,)), KillAll()), 4, 20),
             Planned(At(Members((1,)), LoseDisk()), 16, 3),
@@ -434,8 +437,8 @@ _CLUSTER = (
     ),
     Scenario(
         "region-clock-ahead",
-        "The leader's clock is five minutes ahead, and it is killed: with the next leader nothing "
-        "goes back in time.",
+        "The leader's clock is five minutes ahead when the leader is killed. Timestamps do not "
+        "decrease under the next leader.",
         (
             Planned(At(Whom.LEADER, ClockJump(300)), 4, 14),
             Planned(At(Whom.LEADER, KillAll()), 8, 4),
@@ -446,7 +449,8 @@ _CLUSTER = (
     ),
     Scenario(
         "region-disk-full",
-        "The leader's disk is full: the cluster goes on, or refuses writes and loses none.",
+        "The leader's disk is full. The cluster either continues or rejects writes, and loses no "
+        "acknowledged write.",
         (Planned(At(Whom.LEADER, DiskFull()), 5, 8),),
         duration_s=28,
         needs=_MEMBERS | {Need.SMALL_DISK},
@@ -456,8 +460,8 @@ _CLUSTER = (
     ),
     Scenario(
         "region-random",
-        "Random faults, several at a time, lose nothing and show nothing outdated; afterwards, "
-        "all go on. Each seed has a plan of its own.",
+        "Random, overlapping faults cause no data loss and no stale reads, and all nodes recover "
+        "afterwards. Each seed generates a different fault plan.",
         (),
         duration_s=25,
         needs=_MEMBERS,
@@ -502,7 +506,8 @@ _REBALANCING = (
 _DEPLOYMENT = (
     Scenario(
         "regions-far",
-        "Regions that are 80 ms apart each way answer as fast as one alone, and end up the same.",
+        "Regions with 80 ms of latency in each direction respond as fast as a single region, and "
+        "converge.",
         (Planned(Far(Whom.NEAREST, 80), 4, 10),),
         duration_s=20,
         needs=_REGIONS,
@@ -511,8 +516,8 @@ _DEPLOYMENT = (
     ),
     Scenario(
         "regions-cut",
-        "Regions that can't reach each other change the same keys; joined, they agree on every "
-        "version, and lack none.",
+        "Partitioned regions modify the same keys. When the partition heals, every region has "
+        "the same complete set of versions.",
         (Planned(CutOff(Whom.NEAREST), 4, 10),),
         duration_s=20,
         needs=_REGIONS,
@@ -521,7 +526,8 @@ _DEPLOYMENT = (
     ),
     Scenario(
         "regions-one-way",
-        "One region hears the other and isn't heard: nothing deleted comes back, nothing is lost.",
+        "Replication works in only one direction. No deleted object reappears, and no data is "
+        "lost.",
         (Planned(CutOff(Whom.NEAREST, Way.OUT), 4, 10),),
         duration_s=20,
         needs=_REGIONS,
@@ -530,8 +536,8 @@ _DEPLOYMENT = (
     ),
     Scenario(
         "region-lost",
-        "kill -9 of a whole region: clients of the one endpoint go on with another one, and what "
-        "only the lost one had is counted.",
+        "After kill -9 of a whole region, clients of the shared endpoint fail over to another "
+        "region. Writes that were not replicated are counted.",
         (Planned(At(Whom.NEAREST, KillAll()), 6, 8),),
         duration_s=26,
         needs=_REGIONS | {Need.FRONT},
@@ -540,8 +546,8 @@ _DEPLOYMENT = (
     ),
     Scenario(
         "region-lost-alone",
-        "kill -9 of a region that the others haven't heard of for a second: what only it had comes "
-        "with it when it is back.",
+        "A region is isolated for a second and then killed with kill -9. Its unreplicated writes "
+        "reach the other regions when it returns.",
         (Planned(CutOff(Whom.NEAREST), 5, 10), Planned(At(Whom.NEAREST, KillAll()), 6, 8)),
         duration_s=26,
         needs=_REGIONS | {Need.FRONT},
@@ -555,14 +561,16 @@ _ON_HOSTS = frozenset({Need.HOSTS})
 _HOSTS = (
     Scenario(
         "host-kill",
-        "kill -9 of the leader on its host: systemd starts it again, and the others go on.",
+        "After kill -9 of the leader on its host, systemd restarts the node while its peers keep "
+        "serving.",
         (Planned(BreakHost(HostFault.KILL), 4, 1),),
         needs=_ON_HOSTS,
         hypothesis=_GOES_ON,
     ),
     Scenario(
         "host-freeze",
-        "The leader stands still: the others choose another one, and it catches up.",
+        "The leader is frozen. Its peers elect a new leader, and the old leader catches up "
+        "afterwards.",
         (Planned(BreakHost(HostFault.FREEZE), 4, 15),),
         duration_s=28,
         needs=_ON_HOSTS,
@@ -570,7 +578,7 @@ _HOSTS = (
     ),
     Scenario(
         "host-cut-off",
-        "Neither clients nor other nodes reach the leader's host: the others go on.",
+        "The leader's host is cut off from clients and peers. The remaining nodes keep serving.",
         (Planned(BreakHost(HostFault.CUT_OFF), 4, 20),),
         duration_s=34,
         needs=_ON_HOSTS,
@@ -578,8 +586,8 @@ _HOSTS = (
     ),
     Scenario(
         "host-disk-full",
-        "The disk of the leader's host is full: the cluster goes on, or refuses writes and loses "
-        "none.",
+        "The disk of the leader's host is full. The cluster either continues or rejects writes, "
+        "and loses no acknowledged write.",
         (Planned(BreakHost(HostFault.FILL), 4, 10),),
         duration_s=24,
         needs=_ON_HOSTS,
@@ -588,7 +596,8 @@ _HOSTS = (
     ),
     Scenario(
         "host-reboot",
-        "The leader's host is rebooted: its node comes back by itself, and the others go on.",
+        "The leader's host is rebooted. The node restarts automatically while its peers keep "
+        "serving.",
         (Planned(BreakHost(HostFault.REBOOT), 4, 1),),
         needs=_ON_HOSTS,
         hypothesis=replace(_GOES_ON, recovery_s_max=300),
@@ -601,14 +610,16 @@ _POD_COMES_BACK = replace(_GOES_ON, recovery_s_max=300)
 _PODS = (
     Scenario(
         "pod-kill",
-        "kill -9 of the leader in its pod: Kubernetes makes it anew, and the others go on.",
+        "After kill -9 of the leader in its pod, Kubernetes restarts the node while its peers "
+        "keep serving.",
         (Planned(BreakPod(PodFault.KILL), 4, 1),),
         needs=_IN_PODS,
         hypothesis=_POD_COMES_BACK,
     ),
     Scenario(
         "pod-freeze",
-        "The leader's pod stands still: the others choose another leader, and it catches up.",
+        "The leader's pod is frozen. Its peers elect a new leader, and the old leader catches up "
+        "afterwards.",
         (Planned(BreakPod(PodFault.FREEZE), 4, 25),),
         duration_s=38,
         needs=_IN_PODS,
@@ -616,7 +627,7 @@ _PODS = (
     ),
     Scenario(
         "pod-cut-off",
-        "No packet leaves the leader's pod: the others go on.",
+        "All outgoing packets of the leader's pod are dropped. The remaining nodes keep serving.",
         (Planned(BreakPod(PodFault.CUT_OFF), 4, 30),),
         duration_s=44,
         needs=_IN_PODS,
@@ -624,8 +635,8 @@ _PODS = (
     ),
     Scenario(
         "pod-disk-full",
-        "The volume of the leader's pod is full: the cluster goes on, or refuses writes and loses "
-        "none.",
+        "The volume of the leader's pod is full. The cluster either continues or rejects writes, "
+        "and loses no acknowledged write.",
         (Planned(BreakPod(PodFault.FILL), 4, 10),),
         duration_s=24,
         needs=_IN_PODS,
@@ -634,8 +645,8 @@ _PODS = (
     ),
     Scenario(
         "pod-delete",
-        "The leader's pod is deleted, as by a drain: it comes back at another address, and the "
-        "others go on.",
+        "The leader's pod is deleted, as in a drain. The pod returns at a new address while its "
+        "peers keep serving.",
         (Planned(BreakPod(PodFault.DELETE), 4, 1),),
         needs=_IN_PODS,
         hypothesis=_POD_COMES_BACK,

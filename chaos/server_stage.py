@@ -65,13 +65,13 @@ class _CommandServer:
                     start_new_session=True,
                 )
         except OSError as error:
-            raise ChaosError(f"{self._command[0]} can't be run: {error}") from error
+            raise ChaosError(f"cannot run {self._command[0]}: {error}") from error
         process = self._process
         last: list[TargetError] = []
 
         def answers() -> bool:
             if process.poll() is not None:
-                raise ChaosError(f"{self._command[0]} ended with {process.returncode}")
+                raise ChaosError(f"{self._command[0]} exited with code {process.returncode}")
             try:
                 check_reach(self._target)
             except TargetError as error:
@@ -79,7 +79,7 @@ class _CommandServer:
                 return False
             return True
 
-        wait_until(answers, timeout_s=_START_TIMEOUT_S, what="the server to answer")
+        wait_until(answers, timeout_s=_START_TIMEOUT_S, what="the server to respond")
         return self._with_pid(process.pid)
 
     def stop(self) -> None:
@@ -198,8 +198,8 @@ def _check_certificate(target: Target, proxy: Proxy) -> None:
         check_reach(replace(target, endpoints=(proxy.endpoint,)))
     except TargetError as error:
         raise ChaosError(
-            f"clients refuse {target.endpoint} behind the proxy that breaks its network: {error}; "
-            f"its certificate has to name 127.0.0.1, too"
+            f"clients cannot connect to {target.endpoint} through the fault injection proxy: "
+            f"{error}. The server's certificate must also be valid for 127.0.0.1."
         ) from error
 
 
@@ -209,7 +209,7 @@ def _fake_time_library() -> Path | None:
 
 def _with_fake_clock(clock_file: Path) -> list[str]:
     library = _fake_time_library()
-    assert library is not None, "asked for before"
+    assert library is not None, "the scenario's requirements were checked earlier"
     return [
         "env",
         f"LD_PRELOAD={library}",

@@ -82,20 +82,20 @@ class Stage:
     def disk(self) -> FullDisk:
         """The server's disk, which can be filled."""
         disk = self._own.disk or self._own.loop_disk
-        assert disk is not None, "the scenario doesn't say that it needs one"
+        assert disk is not None, "the scenario does not declare this requirement"
         return disk
 
     @property
     def loop_disk(self) -> LoopDisk:
         """The server's disk, if it is a loop device."""
         disk = self._own.loop_disk
-        assert disk is not None, "the scenario doesn't say that it needs one"
+        assert disk is not None, "the scenario does not declare this requirement"
         return disk
 
     @property
     def group(self) -> Group[Stage]:
         """The nodes or regions that make up the target."""
-        assert self._group is not None, "the scenario doesn't say that it needs one"
+        assert self._group is not None, "the scenario does not declare this requirement"
         return self._group
 
     @property
@@ -107,38 +107,48 @@ class Stage:
     @property
     def log(self) -> bytes:
         """The log output of a server that the harness started."""
-        assert isinstance(self._server, OwnServer), "the scenario doesn't say that it needs our own"
+        assert isinstance(self._server, OwnServer), (
+            "the scenario does not declare that it needs a Rucket server started by the harness"
+        )
         return self._server.log
 
     def start_server(self) -> None:
         """Restart the server after it was killed."""
-        assert self._server is not None, "the scenario doesn't say that it needs one"
+        assert self._server is not None, "the scenario does not declare this requirement"
         self.target = self._server.start()
 
     def lose_data(self) -> None:
         """Delete the data of the stopped server."""
-        assert isinstance(self._server, OwnServer), "the scenario doesn't say that it needs our own"
+        assert isinstance(self._server, OwnServer), (
+            "the scenario does not declare that it needs a Rucket server started by the harness"
+        )
         self._server.lose_data()
 
     def copy_data(self) -> None:
         """Save a copy of the stopped server's data."""
-        assert isinstance(self._server, OwnServer), "the scenario doesn't say that it needs our own"
+        assert isinstance(self._server, OwnServer), (
+            "the scenario does not declare that it needs a Rucket server started by the harness"
+        )
         self._server.copy_data()
 
     def restore_data(self) -> None:
         """Replace the stopped server's data with the saved copy."""
-        assert isinstance(self._server, OwnServer), "the scenario doesn't say that it needs our own"
+        assert isinstance(self._server, OwnServer), (
+            "the scenario does not declare that it needs a Rucket server started by the harness"
+        )
         self._server.restore_data()
 
     def damage_log(self) -> None:
         """Corrupt the log of the stopped server."""
-        assert isinstance(self._server, OwnServer), "the scenario doesn't say that it needs our own"
+        assert isinstance(self._server, OwnServer), (
+            "the scenario does not declare that it needs a Rucket server started by the harness"
+        )
         self._server.damage_log()
 
     def set_clock(self, offset_s: int) -> None:
         """Offset the server's clock by `offset_s` seconds."""
         clock_file = self._own.clock_file
-        assert clock_file is not None, "the scenario doesn't say that it needs one"
+        assert clock_file is not None, "the scenario does not declare this requirement"
         clock_file.write_text(f"{offset_s:+}s\n", encoding="ascii")
 
     def check(self) -> None:
@@ -154,5 +164,7 @@ class Stage:
 
     @property
     def _own(self) -> Surroundings:
-        assert self._surroundings is not None, "the scenario doesn't say that it needs our own"
+        assert self._surroundings is not None, (
+            "the scenario does not declare that it needs a Rucket server started by the harness"
+        )
         return self._surroundings

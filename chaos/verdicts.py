@@ -129,8 +129,8 @@ def _durability(histories: Mapping[str, Sequence[Operation]], apart_s: float = 0
         }
         if not set(last.values) & admissible:
             problems.append(
-                f"{key} shows {last.values[0]} at the end; "
-                f"acknowledged last: {sorted(map(str, admissible))}"
+                f"{key} has the value {last.values[0]} at the end, but the last acknowledged "
+                f"writes are {sorted(map(str, admissible))}"
             )
     return verdict_of("durability", problems, f"{acknowledged} acknowledged changes")
 
@@ -151,7 +151,7 @@ def _linearizability(histories: Mapping[str, Sequence[Operation]]) -> Verdict:
             problems.append(f"{key}: nothing explains {error.operation}")
             evidence += _around(error.operation, ordered)
         except HistoryTooWideError as error:
-            problems.append(f"{key} can't be decided: {error}")
+            problems.append(f"the history of {key} could not be checked: {error}")
     count = sum(len(history) for history in histories.values())
     seen = f"{count} operations on {len(histories)} keys"
     return replace(verdict_of("linearizability", problems, seen), evidence=tuple(evidence))
@@ -185,10 +185,10 @@ def _monotone_versions(notes: Notes) -> Verdict:
             count += 1
             if modified_s < newest_s:
                 problems.append(
-                    f"{key}: a read at {started_s:.3f} s shows a version of "
-                    f"{newest_s - modified_s:.0f} s before one that was read earlier"
+                    f"{key}: a read at {started_s:.3f} s returned a version that is "
+                    f"{newest_s - modified_s:.0f} s older than a version read earlier"
                 )
-    return verdict_of("monotone versions", problems, f"{count} reads by Last-Modified")
+    return verdict_of("monotone versions", problems, f"{count} reads compared by Last-Modified")
 
 
 def _kept_versions(notes: Notes) -> Verdict:
@@ -222,7 +222,7 @@ def _spare_copies(found: SpareCopies) -> Verdict:
 def _soundness(notes: Notes) -> Verdict:
     """Check that no injected fault made the server return `InternalError`."""
     problems = [
-        f"{attempt.name} at {attempt.started_s:.3f} s was answered {_OWN_FAILURE}"
+        f"{attempt.name} at {attempt.started_s:.3f} s failed with {_OWN_FAILURE}"
         for attempt in notes.attempts
         if attempt.error == _OWN_FAILURE
     ]
@@ -234,21 +234,21 @@ def _same_everywhere(scenario: Scenario, sameness: Sameness, apart_count: int) -
     problems = list(sameness.differences)
     wanted = scenario.hypothesis.apart_count_min
     if apart_count < wanted:
-        problems.append(f"only {apart_count} entries differed under fault; {wanted} wanted")
+        problems.append(f"only {apart_count} entries differed during the fault (minimum {wanted})")
     seen = (
-        f"{sameness.thing_count} entries of listings, within {sameness.after_s:.1f} s; "
-        f"{apart_count} differed under fault"
+        f"{sameness.thing_count} listing entries converged within {sameness.after_s:.1f} s, "
+        f"{apart_count} differed during the fault"
     )
     return verdict_of("same in all regions", problems, seen)
 
 
 def _kept_everywhere(notes: Notes) -> Verdict:
     """Check that every version acknowledged by any region exists with the correct content."""
-    assert notes.sameness is not None, "asked for before"
+    assert notes.sameness is not None, "the lost writes were counted earlier"
     found = notes.sameness.writes
     problems = [
-        f"version {write.version_id} of {write.key} shows "
-        f"{found.get((write.key, write.version_id), 'nothing')}, not {write.write_id}"
+        f"version {write.version_id} of {write.key} contains "
+        f"{found.get((write.key, write.version_id), 'nothing')} instead of {write.write_id}"
         for write in notes.versions.writes
         if found.get((write.key, write.version_id)) != write.write_id
     ]
@@ -257,7 +257,7 @@ def _kept_everywhere(notes: Notes) -> Verdict:
 
 def _loss(scenario: Scenario, notes: Notes, events: Sequence[Event]) -> Verdict:
     """Check the data loss (RPO) and the failover time (RTO) after a region is lost."""
-    assert notes.lost is not None, "asked for before"
+    assert notes.lost is not None, "the lost writes were counted earlier"
     event = events[0]  # The first fault to be cleared. The network may be restored later.
     hypothesis = scenario.hypothesis
     loss_s = max((event.start_s - write.ended_s for write in notes.lost), default=0.0)
@@ -266,17 +266,17 @@ def _loss(scenario: Scenario, notes: Notes, events: Sequence[Event]) -> Verdict:
     problems = []
     if loss_s > hypothesis.loss_s_max:
         problems.append(
-            f"what was acknowledged {loss_s:.1f} s before had not reached another region; "
-            f"{hypothesis.loss_s_max:.0f} s allowed"
+            f"a write acknowledged {loss_s:.1f} s before the failure had not reached another "
+            f"region (maximum {hypothesis.loss_s_max:.0f} s)"
         )
     if takeover_s > hypothesis.takeover_s_max:
         problems.append(
-            f"requests still failed {takeover_s:.1f} s after; "
-            f"{hypothesis.takeover_s_max:.0f} s allowed"
+            f"requests still failed {takeover_s:.1f} s after the region was lost (maximum "
+            f"{hypothesis.takeover_s_max:.0f} s)"
         )
     seen = (
-        f"RPO {max(loss_s, 0):.2f} s, RTO {takeover_s:.2f} s; "
-        f"acknowledged, and nowhere else: {len(notes.lost)} writes"
+        f"RPO {max(loss_s, 0):.2f} s, RTO {takeover_s:.2f} s, {len(notes.lost)} acknowledged "
+        "writes not replicated"
     )
     return verdict_of("a lost region", problems, seen)
 
@@ -295,19 +295,21 @@ def _availability(scenario: Scenario, notes: Notes, healed_s: float) -> Verdict:
     problems = []
     if not calm_share >= hypothesis.calm_success_share_min:
         problems.append(
-            f"{calm_share:.1%} of requests in calm times succeeded; "
-            f"{hypothesis.calm_success_share_min:.0%} wanted"
+            f"{calm_share:.1%} of requests succeeded while no fault was active (minimum "
+            f"{hypothesis.calm_success_share_min:.0%})"
         )
     if not fault_share >= hypothesis.fault_success_share_min and not (
         math.isnan(fault_share) and hypothesis.fault_success_share_min == 0
     ):
         problems.append(
-            f"{fault_share:.1%} of requests under fault succeeded; "
-            f"{hypothesis.fault_success_share_min:.0%} wanted"
+            f"{fault_share:.1%} of requests succeeded during faults (minimum "
+            f"{hypothesis.fault_success_share_min:.0%})"
         )
     # If the server hangs, clients may be blocked on earlier requests and start no new ones.
     under_fault = "nothing asked" if math.isnan(fault_share) else f"{fault_share:.1%}"
-    return verdict_of("availability", problems, f"calm {calm_share:.1%}, under fault {under_fault}")
+    return verdict_of(
+        "availability", problems, f"{calm_share:.1%} without faults, {under_fault} during faults"
+    )
 
 
 def _reads(scenario: Scenario, notes: Notes, events: Sequence[Event]) -> Verdict:
@@ -326,13 +328,13 @@ def _reads(scenario: Scenario, notes: Notes, events: Sequence[Event]) -> Verdict
     problems = []
     if succeeded < hypothesis.fault_read_count_min:
         problems.append(
-            f"only {succeeded} reads under fault succeeded; "
-            f"{hypothesis.fault_read_count_min} wanted"
+            f"only {succeeded} reads under fault succeeded (minimum "
+            f"{hypothesis.fault_read_count_min})"
         )
     if succeeded < hypothesis.fault_read_share_min * len(reads):
         problems.append(
-            f"{succeeded} of {len(reads)} reads under fault succeeded; "
-            f"{hypothesis.fault_read_share_min:.0%} wanted"
+            f"{succeeded} of {len(reads)} reads under fault succeeded (minimum "
+            f"{hypothesis.fault_read_share_min:.0%})"
         )
     return verdict_of("reads under fault", problems, f"{succeeded} of {len(reads)}")
 
@@ -351,9 +353,11 @@ def _recovery(scenario: Scenario, notes: Notes, events: Sequence[Event]) -> Verd
     limit_s = scenario.hypothesis.recovery_s_max
     problems = [f"{event.name}: {event.problem}" for event in events if event.problem]
     if slowest_s == math.inf:
-        problems.append("requests failed to the end")
+        problems.append("requests were still failing at the end of the run")
     elif slowest_s > limit_s:
-        problems.append(f"requests still failed {slowest_s:.1f} s after; {limit_s:.0f} s allowed")
+        problems.append(
+            f"requests still failed {slowest_s:.1f} s after the fault (maximum {limit_s:.0f} s)"
+        )
     return verdict_of(
         "recovery", problems, "never" if slowest_s == math.inf else f"{slowest_s:.1f} s"
     )
@@ -384,17 +388,19 @@ def _work(
     problems = []
     if failed < hypothesis.fault_failure_count_min:
         problems.append(
-            f"only {failed} requests met a fault; {hypothesis.fault_failure_count_min} wanted"
+            f"only {failed} requests were affected by a fault (minimum "
+            f"{hypothesis.fault_failure_count_min})"
         )
     if succeeded < hypothesis.operation_count_min:
         problems.append(
-            f"only {succeeded} operations succeeded; {hypothesis.operation_count_min} wanted"
+            f"only {succeeded} operations succeeded (minimum {hypothesis.operation_count_min})"
         )
     if overlap < hypothesis.overlap_min:
         problems.append(
-            f"an operation met {overlap:.2f} others on its key; {hypothesis.overlap_min:.2f} wanted"
+            f"on average, an operation overlapped with {overlap:.2f} operations on the same key "
+            f"(minimum {hypothesis.overlap_min:.2f})"
         )
-    seen = f"{succeeded} succeeded, each met {overlap:.2f} others on its key"
+    seen = f"{succeeded} succeeded, each overlapping with {overlap:.2f} operations on the same key"
     return verdict_of("enough work", problems, seen)
 
 

@@ -183,7 +183,7 @@ class WatchedObjects:
                 wait_until(
                     lambda: not any(has_surplus(tracked.last) for tracked in objects.values()),
                     timeout_s=_CLEANUP_TIMEOUT_S,
-                    what="the surplus to be deleted",
+                    what="surplus replicas and fragments to be deleted",
                 )
 
     def check_at_end(self, load_keys: Iterable[str]) -> None:

@@ -202,7 +202,7 @@ class Clients:
         """
         if self._failures:
             first = self._failures[0]
-            raise ChaosError(f"a client of the load has failed: {first!r}") from first
+            raise ChaosError(f"a workload client has failed: {first!r}") from first
 
     def _run(self, course: Callable[[], None]) -> None:
         try:
@@ -413,8 +413,8 @@ class _Client:
         value = write_id_of(body)
         if value is None:
             self._notes.torn.append(
-                f"{self._name} read {len(body)} bytes of {key} that no one write has written, "
-                f"beginning {body[:40]!r}"
+                f"{self._name} read {len(body)} bytes of {key} that match no single write, "
+                f"beginning with {body[:40]!r}"
             )
         return value
 

@@ -51,7 +51,10 @@ def _run(options: argparse.Namespace) -> int:
     source = options.suite or cached_suite()
     if not source:
         # Make the skip obvious, so that a green pipeline is not mistaken for a passing suite.
-        print("SKIPPED: conformance was not judged: no suite was named (--suite PATH or URL)")
+        print(
+            "SKIPPED: conformance was not judged because no suite was given. Pass --suite with a "
+            "path or URL."
+        )
         return 0
     console = Console(stderr=True)
     progress = Progress(console)
@@ -61,7 +64,10 @@ def _run(options: argparse.Namespace) -> int:
     trend = [read_run(path) for path in options.trend]
     suite = prepare_suite(str(source), progress)
     if not suite.is_pinned:
-        progress.say(f"the suite is at {suite.commit[:12]}, the lists are of {COMMIT}")
+        progress.say(
+            f"the suite is at commit {suite.commit[:12]}, but the test lists were created for "
+            f"commit {COMMIT}"
+        )
     tests = selected_tests(options.select)
     if options.match:
         tests = tuple(test for test in tests if options.match in test.node_id)
@@ -88,7 +94,7 @@ def _run(options: argparse.Namespace) -> int:
                 target,
                 tests,
                 pace,
-                lambda ended, passed: show(f"{ended} of {len(tests)} ended, {passed} passed"),
+                lambda ended, passed: show(f"{ended} of {len(tests)} finished, {passed} passed"),
                 progress,
             )
         name = target.name
@@ -113,7 +119,10 @@ def _conclude(run: Run, judgement: Judgement | None) -> int:
             print(f"regression: {name}: {run.by_id[name].cause}")
         for name in judgement.unexpected_passes:
             runner = harness_command("conformance", "conformance")
-            print(f"unexpected pass: {name}: take it off the list ({runner} settle)")
+            print(
+                f"unexpected pass: {name}. Run `{runner} settle` to remove the test from the "
+                "known failures."
+            )
     for line in score_lines(run):
         print(line)
     if judgement is None:
@@ -176,17 +185,20 @@ def _parser() -> argparse.ArgumentParser:
         help="a checkout or the Git URL of ceph/s3-tests (default: the cached checkout, if any)",
     )
     run.add_argument("--select", type=Selection, choices=list(Selection), default=Selection.D1)
-    run.add_argument("--match", metavar="TEXT", help="only tests with TEXT in their id")
+    run.add_argument("--match", metavar="TEXT", help="run only the tests whose id contains TEXT")
     run.add_argument(
         "--every",
         metavar="N",
         type=positive,
         default=1,
-        help="only each Nth test, for a quick look",
+        help="run only every Nth test, for a quick check",
     )
     run.add_argument("--report", metavar="DIR", type=Path, default=_DEFAULT_REPORT)
     run.add_argument(
-        "--expectations", metavar="FILE", type=Path, help="known failures; makes the run a gate"
+        "--expectations",
+        metavar="FILE",
+        type=Path,
+        help="file of known failures. The run fails on any result that differs from this file",
     )
     run.add_argument("--previous", metavar="DIR", type=Path, help="a report to compare with")
     run.add_argument(

@@ -66,9 +66,9 @@ def account_sets(accounts: Iterable[Account]) -> tuple[Mapping[str, Account], ..
     if not sets:
         missing = [role for role in ROLES if role not in by_name]
         raise TargetError(
-            "the suite needs six accounts, each another user's: "
-            f"{', '.join(ROLES)}; add {', '.join(missing)} to the file of --users, or to the "
-            f"`users` of the stack's region and run `{command('up')}`"
+            f"the suite needs six accounts that belong to different users: {', '.join(ROLES)}. "
+            f"Add {', '.join(missing)} to the --users file, or add them to `users` in the stack's "
+            f"region and run `{command('up')}`."
         )
     return tuple(sets)
 

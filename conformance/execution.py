@@ -104,7 +104,7 @@ def run_tests(
             lines += run.carry_out(one, partial(_show_tally, show, tests, list(lines)))
         if reason := why_gone(target):
             # Otherwise, connection errors would be reported as S3 incompatibilities.
-            raise SuiteError(f"the server went away in the middle of the run: {reason}")
+            raise SuiteError(f"the server became unreachable during the run: {reason}")
     return collect(lines, tests)
 
 
@@ -198,7 +198,7 @@ class _PassRun:
         if status not in _PYTEST_RAN:
             tail = self._log.read_text(errors="replace").splitlines()[-_LOG_TAIL_LINES:]
             raise SuiteError(
-                f"the suite's pytest ended with {status}:\n"
+                f"the suite's pytest exited with code {status}:\n"
                 + "\n".join(f"    {line}" for line in tail)
             )
         return self._lines()
@@ -286,9 +286,9 @@ class _PassRun:
             if silence_s > silence_s_max:
                 _kill_group(process.pid)
                 raise SuiteError(
-                    f"no test has ended for {silence_s_max} s, "
-                    f"though each has a time-out of {self._pace.test_timeout_s} s; "
-                    f"the last of pytest's output: {self._log.read_text(errors='replace')[-500:]}"
+                    f"no test has finished for {silence_s_max} s, although each test has a "
+                    f"timeout of {self._pace.test_timeout_s} s. The last output of pytest was: "
+                    f"{self._log.read_text(errors='replace')[-500:]}"
                 )
             time.sleep(_POLL_INTERVAL_S)
         show(self._lines())

@@ -81,7 +81,7 @@ def read_expectations(path: Path) -> Expectations:
     try:
         content = read_toml(path)
     except UnreadableFile as error:
-        raise ResultsError(f"the expectations: {error}") from error
+        raise ResultsError(f"cannot read the expectations file: {error}") from error
     return _expectations(content, str(path))
 
 
@@ -90,7 +90,7 @@ def parse_expectations(text: str, name: str) -> Expectations:
     try:
         content = tomllib.loads(text)
     except ValueError as error:
-        raise ResultsError(f"{name} is not TOML: {error}") from error
+        raise ResultsError(f"{name} is not valid TOML: {error}") from error
     return _expectations(content, name)
 
 
@@ -104,17 +104,19 @@ def _expectations(content: dict[str, Any], name: str) -> Expectations:
             Selection(content["selection"]), int(content["count_max"]), known
         )
     except (ValueError, KeyError, TypeError) as error:
-        raise ResultsError(f"{name} isn't a file of expectations: {error!r}") from error
+        raise ResultsError(f"{name} is not a valid expectations file: {error!r}") from error
     tests = [test for group in known for test in group.tests]
     if len(set(tests)) < len(tests):
-        raise ResultsError(f"{name} names a test twice")
+        raise ResultsError(f"{name} lists a test twice. Remove the duplicate.")
     if len(tests) > expectations.count_max:
         raise ResultsError(
-            f"{name} knows {len(tests)} failures, but count_max is {expectations.count_max}: "
-            "the count may only fall"
+            f"{name} lists {len(tests)} known failures, but count_max is "
+            f"{expectations.count_max}. The count may only decrease."
         )
     if not all(group.cause.strip() for group in known):
-        raise ResultsError(f"{name} has known failures without a cause")
+        raise ResultsError(
+            f"{name} has known failures without a cause. Set `cause` in every group."
+        )
     return expectations
 
 

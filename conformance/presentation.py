@@ -42,7 +42,7 @@ def score_lines(run: Run) -> list[str]:
         score = run.score(selection, listed_tests())
         if score is not None:
             lines.append(f"{selection} {score[0]} of {score[1]}")
-    return lines or [f"{_passed(run)} of {len(run.results)} chosen tests"]
+    return lines or [f"{_passed(run)} of {len(run.results)} selected tests"]
 
 
 def report_files(
@@ -132,12 +132,12 @@ def _report(
 def _verdict(run: Run, judgement: Judgement | None) -> Verdict:
     scores = "; ".join(score_lines(run))
     if judgement is None:
-        return Verdict(passed=None, sentence=f"{scores}; no gate was asked for.")
+        return Verdict(passed=None, sentence=f"{scores}. No expectations file was given.")
     if judgement.passed:
-        return Verdict(passed=True, sentence=f"{scores}; every failure is a known one.")
+        return Verdict(passed=True, sentence=f"{scores}. All failures are expected.")
     return Verdict(
         passed=False,
-        sentence=f"{scores}; {len(judgement.regressions)} regressions, "
+        sentence=f"{scores}. There are {len(judgement.regressions)} regressions and "
         f"{len(judgement.unexpected_passes)} unexpected passes.",
     )
 
@@ -145,7 +145,7 @@ def _verdict(run: Run, judgement: Judgement | None) -> Verdict:
 def _gate(judgement: Judgement) -> Section:
     if judgement.passed:
         return Section("Gate", (Text("No regression and no unexpected pass."),))
-    rows = [(name, "fails, and isn't known to") for name in judgement.regressions]
+    rows = [(name, "fails, but is not listed as failing") for name in judgement.regressions]
     rows += [(name, "passes, but is listed as failing") for name in judgement.unexpected_passes]
     table = Table("", ("test", "what"), tuple(rows), frozenset(range(len(judgement.regressions))))
     return Section("Gate", (table,))
@@ -155,7 +155,7 @@ def _overview(run: Run) -> Section:
     rows = by_feature(run.results)
     features = tuple(feature for feature, _, _ in rows)
     chart = Chart(
-        "Passed by part of S3",
+        "Passed tests by S3 feature",
         "",
         "% of tests",
         (
@@ -175,29 +175,32 @@ def _overview(run: Run) -> Section:
         ),
         frozenset(number for number, row in enumerate(rows) if row[1] < row[2]),
     )
-    return Section("Parts of S3", (chart, table))
+    return Section("S3 features", (chart, table))
 
 
 def _causes(run: Run) -> Section:
     causes = count_causes(run.results)
     if not causes:
-        return Section("What keeps tests from passing", (Text("Nothing does."),))
+        return Section("Causes of failures", (Text("Nothing does."),))
     columns = ("cause", "tests", "for instance")
     table = Table("", columns, tuple(causes[:_CAUSES_SHOWN]))
     more = causes[_CAUSES_SHOWN:]
     blocks: tuple[Block, ...] = (table,)
     if more:
         blocks += (Table("Further causes", columns, tuple(more), is_long=True),)
-    return Section("What keeps tests from passing", blocks)
+    return Section("Causes of failures", blocks)
 
 
 def _logs(run: Run) -> Section:
     found = [result for result in run.results if result.detail]
     shown = found[:_LOGS_SHOWN]
     return Section(
-        "What failed tests said",
+        "Output of failed tests",
         (
-            Text(f"{len(shown)} of {len(found)} are here, all in {FILE_NAME}."),
+            Text(
+                f"This report shows {len(shown)} of {len(found)} failures. See {FILE_NAME} for "
+                "the full list."
+            ),
             *(Log(result.node_id.rpartition("::")[2], result.detail) for result in shown),
         ),
     )
@@ -207,7 +210,7 @@ def _difference_blocks(first: Run, second: Run) -> tuple[Block, ...]:
     difference = compare(first, second)
     gained, lost = "Newly passed", "No longer passed"
     if first.target != second.target:
-        gained, lost = f"Passed by {second.target} alone", f"Passed by {first.target} alone"
+        gained, lost = f"Passed only by {second.target}", f"Passed only by {first.target}"
     return (
         Text(
             f"Of {difference.common_count} tests in both: {gained[0].lower()}{gained[1:]} "
@@ -216,7 +219,7 @@ def _difference_blocks(first: Run, second: Run) -> tuple[Block, ...]:
         *([_names(lost, difference.lost, is_bad=True)] if difference.lost else []),
         _names(gained, difference.gained, is_bad=False),
         Table(
-            "Failing for another cause",
+            "Failing for a different reason",
             ("test", "before", "after"),
             difference.other_cause,
             is_long=True,

@@ -118,9 +118,9 @@ def cause_of(detail: str) -> str:
     raised = _RAISED.findall(detail)
     first = raised[0] if raised else (detail.strip().splitlines() or ["no word"])[-1]
     if match := _STATUS.match(first.strip()):
-        return f"answered {match[1]} instead of {match[2]}"
+        return f"returned {match[1]} instead of {match[2]}"
     if _NOT_RAISED in first:
-        return "answered well where an error is right"
+        return "succeeded, but an error was expected"
     return first.strip()[:_CAUSE_LENGTH_MAX]
 
 
@@ -149,7 +149,9 @@ def read_run(path: Path) -> Run:
     try:
         content = json.loads(file.read_text(encoding="utf-8"))
         if content.pop("format_version") != FORMAT_VERSION:
-            raise ResultsError(f"{file} was written by another version of this kit")
+            raise ResultsError(
+                f"{file} was written by another version of this test harness. Run the suite again."
+            )
         results = tuple(
             Result(**{**entry, "outcome": Outcome(entry["outcome"])})
             for entry in content.pop("results")
@@ -159,4 +161,4 @@ def read_run(path: Path) -> Run:
     except OSError as error:
         raise ResultsError(f"there are no results in {path}: {error}") from error
     except (ValueError, KeyError, TypeError, AttributeError) as error:
-        raise ResultsError(f"{file} isn't a file of results: {error}") from error
+        raise ResultsError(f"{file} is not a valid results file: {error}") from error

@@ -61,8 +61,8 @@ def prepare_suite(source: str, progress: Progress) -> Suite:
     directory = _clone(source, progress) if source.startswith(_REMOTE_PREFIXES) else Path(source)
     if not (directory / "s3tests" / "functional" / "test_s3.py").is_file():
         raise SuiteError(
-            f"{source} has no s3tests/functional/test_s3.py: give a checkout of ceph/s3-tests "
-            f"(commit {COMMIT}), or its Git URL"
+            f"{source} has no s3tests/functional/test_s3.py. Pass a checkout of ceph/s3-tests "
+            f"(commit {COMMIT}) or its Git URL."
         )
     return Suite(directory.resolve(), _commit_of(directory), _environment(progress))
 
@@ -109,7 +109,7 @@ def _git(*arguments: str) -> str:
             env={**os.environ, "GIT_TERMINAL_PROMPT": "0"},
         )
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise SuiteError(f"git {arguments[0]} did not work: {error}") from error
+        raise SuiteError(f"cannot run git {arguments[0]}: {error}") from error
     if ended.returncode:
         raise SuiteError(f"git {arguments[0]} failed: {ended.stderr.strip()[-500:]}")
     return ended.stdout.strip()
@@ -133,7 +133,7 @@ def _environment(progress: Progress) -> Path:
     directory.parent.mkdir(parents=True, exist_ok=True)
     requirements = directory.parent / f"{directory.name}.txt"
     requirements.write_bytes(lock)
-    with progress.step("making the suite's environment", usually="half a minute"):
+    with progress.step("creating the suite's virtual environment", usually="half a minute"):
         _run([sys.executable, "-m", "venv", str(directory)])
         _run(
             [
@@ -149,6 +149,6 @@ def _run(command: list[str]) -> None:
     try:
         code, said = run_build(command, timeout_s=_INSTALL_TIMEOUT_S)
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise SuiteError(f"{command[0]} did not work: {error}") from error
+        raise SuiteError(f"cannot run {command[0]}: {error}") from error
     if code:
-        raise SuiteError(f"the suite's environment can't be made: {said[-800:]}")
+        raise SuiteError(f"cannot create the suite's virtual environment: {said[-800:]}")

@@ -134,7 +134,7 @@ def _bucket(target: Target, progress: Progress, profile: str) -> Iterator[str]:
             client.create_bucket(can_lock=profile == LOCKED)
         except S3Error as error:
             raise LoadTestError(
-                f"no bucket can be made at {target.endpoint}: it answered {error.code}"
+                f"cannot create a bucket at {target.endpoint}: the server returned {error.code}"
             ) from error
         try:
             if profile in (VERSIONED, LOCKED):
@@ -150,13 +150,13 @@ def _keep_versions(target: Target, client: S3Client) -> None:
         version_id = client.put("kept", b"")
     except S3Error as error:
         raise LoadTestError(
-            f"{target.endpoint} does not keep versions: it answered {error.code}; "
-            "every other profile can be run against it"
+            f"{target.endpoint} does not support versioning: the server returned {error.code}. "
+            "Choose another profile."
         ) from error
     if not version_id:
         raise LoadTestError(
-            f"{target.endpoint} says that it keeps versions, but gives a write no version id; "
-            "every other profile can be run against it"
+            f"{target.endpoint} reports that versioning is enabled, but returns no version id for "
+            "a write. Choose another profile."
         )
 
 
@@ -173,20 +173,28 @@ def _parser() -> argparse.ArgumentParser:
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
     run = commands.add_parser("run", help="load a server")
     run.set_defaults(run=_run)
-    run.add_argument("profile", choices=PROFILE_NAMES, help="operations of the users")
+    run.add_argument(
+        "profile", choices=PROFILE_NAMES, help="mix of operations that the simulated users perform"
+    )
     run.add_argument("--shape", type=ShapeName, choices=list(ShapeName), default=ShapeName.STEADY)
     run.add_argument(
-        "--concurrency", metavar="N", type=positive, default=16, help="users at a time, at most"
+        "--concurrency",
+        metavar="N",
+        type=positive,
+        default=16,
+        help="maximum number of concurrent users",
     )
     run.add_argument(
         "--duration-s",
         type=positive,
         default=30,
-        help="duration of the run, or of each step of a knee",
+        help="duration of the run, or of each step with --shape knee",
     )
-    run.add_argument("--workers", type=positive, default=1, help="processes that the users run in")
     run.add_argument(
-        "--thresholds", metavar="FILE", type=Path, help="limits that decide the exit code"
+        "--workers", type=positive, default=1, help="number of worker processes that run the users"
+    )
+    run.add_argument(
+        "--thresholds", metavar="FILE", type=Path, help="limits that determine the exit code"
     )
     run.add_argument("--report", metavar="DIR", type=Path, default=_DEFAULT_REPORT)
     add_options(run)

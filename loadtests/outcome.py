@@ -110,7 +110,10 @@ def read_outcome(path: Path) -> Outcome:
     try:
         content: dict[str, Any] = json.loads(file.read_text(encoding="utf-8"))
         if content["format_version"] != FORMAT_VERSION:
-            raise LoadTestError(f"{file} was written by another version of this kit")
+            raise LoadTestError(
+                f"{file} was written by another version of this test harness. Run the load test "
+                "again."
+            )
         return Outcome(
             **{name: content[name] for name in _PLAIN if name in content and name != "users"},
             users=tuple((float(at_s), int(count)) for at_s, count in content["users"]),
@@ -123,4 +126,4 @@ def read_outcome(path: Path) -> Outcome:
     except OSError as error:
         raise LoadTestError(f"there is no run in {path}: {error}") from error
     except (ValueError, KeyError, TypeError) as error:
-        raise LoadTestError(f"{file} isn't a run: {error!r}") from error
+        raise LoadTestError(f"{file} is not a valid load test result: {error!r}") from error

@@ -51,17 +51,17 @@ def summary(outcome: Outcome) -> str:
     good = sum(found.latency.count for found in operations.values())
     bad = sum(found.errors.total() for found in operations.values())
     missed = sum(not check.kept for check in outcome.checks)
-    text = f"{good / max(outcome.measured_s, 1e-9):,.0f} operations a second, {bad:,} errors"
+    text = f"{good / max(outcome.measured_s, 1e-09):,.0f} operations per second, {bad:,} errors"
     if outcome.knee is not None:
         knee = outcome.knee
-        text += f"; saturated at {knee.users} users with {knee.throughput:,.0f} a second"
+        text += f", saturated at {knee.users} users with {knee.throughput:,.0f} per second"
     if outcome.checks:
         count = len(outcome.checks)
-        text += f"; {missed} of {count} thresholds missed" if missed else "; all thresholds kept"
+        text += f", {missed} of {count} thresholds missed" if missed else ", all thresholds met"
     if outcome.recording.wrong_bytes:
-        text += f"; {len(outcome.recording.wrong_bytes)} reads returned wrong bytes"
+        text += f", {len(outcome.recording.wrong_bytes)} reads returned wrong bytes"
     if outcome.gone:
-        text += f"; at the end {outcome.gone}"
+        text += f", and at the end {outcome.gone}"
     return text + "."
 
 
@@ -131,7 +131,7 @@ def _report(outcome: Outcome) -> Report:
                 ),
                 ("users", max((count for _, count in outcome.users), default=0)),
                 ("worker processes", outcome.worker_count),
-                ("machine of the clients", outcome.machine),
+                ("client machine", outcome.machine),
             )
         ),
         sections=tuple(sections),
@@ -174,7 +174,7 @@ def _overview(outcome: Outcome) -> Section:
         failed = frozenset(range(len(shown)))
         blocks.append(Table("Wrong bytes", ("what was read",), shown, failed))
     else:
-        blocks.append(Text("Every read was compared with what was written: all bytes were right."))
+        blocks.append(Text("Every read was compared with the written data, and all bytes matched."))
     return Section("Operations", tuple(blocks))
 
 
@@ -199,7 +199,7 @@ def _timeline(outcome: Outcome) -> Section:
         is_y_logarithmic=True,
     )
     throughput = Chart(
-        "Operations that ended, each second",
+        "Completed operations per second",
         "seconds",
         "a second",
         (
@@ -283,17 +283,20 @@ def _server(outcome: Outcome) -> Section:
     charts = [
         _sampled("CPU of the server's processes", "cores", cpu_cores(samples)),
         _sampled(
-            "Commands that wait for the log",
+            "Commands queued for the log",
             "waiting",
             levels(samples, "rucket_wal_pending_entries"),
         ),
-        _sampled("Entries into the log", "a second", rates(samples, "rucket_wal_appends_total")),
-        _sampled("Time in fsync of the log", "s a second", rates(samples, f"{_FSYNC}_sum")),
-        _sampled("fsyncs of the log", "a second", rates(samples, f"{_FSYNC}_count")),
+        _sampled("Log entries written", "a second", rates(samples, "rucket_wal_appends_total")),
+        _sampled("Log fsync latency", "s a second", rates(samples, f"{_FSYNC}_sum")),
+        _sampled("Log fsyncs", "a second", rates(samples, f"{_FSYNC}_count")),
     ]
     found = tuple(chart for chart in charts if chart is not None)
     if not found:
-        return Section("The server", (Text("Its processes and metrics aren't known here."),))
+        return Section(
+            "The server",
+            (Text("The server's processes and metrics are not available for this target."),),
+        )
     return Section("The server", found)
 
 
@@ -332,7 +335,7 @@ def _cases(outcome: Outcome) -> list[Case]:
             "every byte is right",
             CaseOutcome.FAILED if wrong else CaseOutcome.PASSED,
             outcome.duration_s,
-            f"{len(wrong)} reads weren't" if wrong else "",
+            f"{len(wrong)} reads returned wrong bytes" if wrong else "",
             "\n".join(wrong[:_WRONG_SHOWN]),
         )
     )

@@ -153,7 +153,7 @@ class _Course:
         for worker in self._workers:
             if worker.poll() is not None:
                 raise LoadTestError(
-                    f"a worker ended with {worker.returncode} in the middle of the run"
+                    f"a worker exited with code {worker.returncode} in the middle of the run"
                 )
 
 
@@ -213,7 +213,7 @@ def _wait_for(
     deadline_s = time.monotonic() + _WORKER_START_TIMEOUT_S
     while len(runner.clients.ready) < worker_count:
         if any(worker.poll() is not None for worker in workers):
-            raise LoadTestError("a worker ended before it began")
+            raise LoadTestError("a worker exited before the run began")
         if time.monotonic() > deadline_s:
             raise LoadTestError(f"workers did not start within {_WORKER_START_TIMEOUT_S:.0f} s")
         gevent.sleep(_POLL_S)

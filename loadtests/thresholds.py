@@ -63,9 +63,11 @@ def read_thresholds(path: Path) -> dict[str, Limits]:
     try:
         content = read_toml(path)
     except UnreadableFile as error:
-        raise LoadTestError(f"the thresholds: {error}") from error
+        raise LoadTestError(f"cannot read the thresholds file: {error}") from error
     if unknown := sorted(set(content) - {TOTAL, "operations"}):
-        raise LoadTestError(f"{path} has a table {unknown[0]}; there are only total, operations")
+        raise LoadTestError(
+            f"{path} has a table {unknown[0]}, but only the tables total and operations are allowed"
+        )
     found = {
         name: _limits(path, name, body) for name, body in content.get("operations", {}).items()
     }
@@ -81,10 +83,12 @@ def _limits(path: Path, name: str, body: Any) -> Limits:
     if not isinstance(body, dict):
         raise LoadTestError(f"{path}: {name} is not a table")
     if unknown := sorted(set(body) - set(known)):
-        raise LoadTestError(f"{path}: {name} has no {unknown[0]}; there are {', '.join(known)}")
+        raise LoadTestError(
+            f"{path}: {name} has no threshold {unknown[0]}. Choose from: {', '.join(known)}"
+        )
     for key, value in body.items():
         if isinstance(value, bool) or not isinstance(value, int | float) or value < 0:
-            raise LoadTestError(f"{path}: {name}.{key} is not a number from 0 on")
+            raise LoadTestError(f"{path}: {name}.{key} is not a number greater than or equal to 0")
     return Limits(**body)
 
 

@@ -49,7 +49,7 @@ def main(arguments: Sequence[str]) -> int:
         messages.print("Nothing was written.", style="red")
         return FAILED
     except KeyboardInterrupt:
-        messages.print("Interrupted; nothing was written.", style="red")
+        messages.print("Interrupted. Nothing was written.", style="red")
         return INTERRUPTED
     print_report(report, console)
     if options.report is not None:
@@ -74,7 +74,7 @@ def _chain(error: BaseException | None) -> list[BaseException]:
 def _bench(options: Options, command: str, messages: Console) -> Report:
     chosen = workloads(options)
     if not chosen:
-        raise EndpointError("no workload has a name that --only matches")
+        raise EndpointError("--only matches no workload name")
     baseline = read_baseline(options.cpu_gate) if options.cpu_gate is not None else None
     machine = describe_machine(options.data_dir or Path(tempfile.gettempdir()))
     with ExitStack() as stack:

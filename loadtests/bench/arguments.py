@@ -15,11 +15,12 @@ ROUNDS_MAX = 50
 SECONDS_MAX = 120.0
 TOLERANCE = 0.25
 
-DESCRIPTION = """\
-Measure S3 stores on this machine, side by side: boto3 as a single client, then 16 connections of a
-load generator that costs little. Stores take turns in every round. Without --target a Rucket is
-started for the run (its settings can be changed by RUCKET__SECTION__FIELD in the environment).
-"""
+DESCRIPTION = (
+    "Benchmark S3 stores side by side on this machine, first with a single boto3 client and then "
+    "with 16\nconnections from a lightweight load generator. Each round measures every store in "
+    "turn. Without\n--target, a Rucket server is started. Configure it with "
+    "RUCKET__SECTION__FIELD variables.\n"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +77,9 @@ def parse_options(arguments: Sequence[str]) -> Options:
         parser.error("two stores have the same name")
     unknown = sorted(set(options.pids) - set(names))
     if unknown:
-        parser.error(f"--pid names {', '.join(unknown)}, which is no --target or --peer")
+        parser.error(
+            f"--pid refers to {', '.join(unknown)}, which is not the name of a --target or --peer"
+        )
     return options
 
 
@@ -88,10 +91,10 @@ def parse_size(text: str) -> int:
     """
     match = re.fullmatch(r"(\d+)\s*([A-Za-z]*)", text.strip())
     if match is None or match[2] not in SIZE_UNITS:
-        raise ValueError(f"{text!r} is no size such as 1KiB or 1MiB")
+        raise ValueError(f"{text!r} is not a size. Use a value such as 1KiB or 1MiB.")
     size = int(match[1]) * SIZE_UNITS[match[2]]
     if not 0 < size <= SIZE_BYTES_MAX:
-        raise ValueError(f"{text!r} is not within 1 byte and {SIZE_BYTES_MAX} bytes")
+        raise ValueError(f"{text!r} is not between 1 byte and {SIZE_BYTES_MAX} bytes")
     return size
 
 
@@ -144,11 +147,16 @@ def _parser() -> argparse.ArgumentParser:
         "--only", type=re.compile, metavar="REGEX", help="names of workloads to run"
     )
     parser.add_argument(
-        "--quick", action="store_true", help="short runs, whose figures vary too much to be quoted"
+        "--quick",
+        action="store_true",
+        help="use short runs, whose results are too noisy to publish",
     )
     parser.add_argument("--report", type=Path, metavar="DIR", help="write bench.json and bench.md")
     parser.add_argument(
-        "--data-dir", type=Path, metavar="DIR", help="data directory of the Rucket that is started"
+        "--data-dir",
+        type=Path,
+        metavar="DIR",
+        help="data directory of the Rucket server that the benchmark starts",
     )
     parser.add_argument(
         "--listed",
@@ -159,7 +167,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--kept-bucket",
         metavar="NAME",
-        help="bucket of the listed keys; it is kept, and later runs use it again",
+        help="bucket for the listing workloads, which is kept and reused by later runs",
     )
     parser.add_argument(
         "--allow-remote", action="store_true", help="permit servers on other machines"
@@ -178,7 +186,7 @@ def _add_judging_arguments(parser: argparse.ArgumentParser) -> None:
         "--cpu-gate",
         type=Path,
         metavar="FILE",
-        help="exit with 3 if a request takes more CPU time of the target than FILE permits",
+        help="exit with code 3 if the target uses more CPU time per request than FILE allows",
     )
     parser.add_argument(
         "--write-cpu-baseline",
@@ -191,7 +199,7 @@ def _add_judging_arguments(parser: argparse.ArgumentParser) -> None:
         type=_tolerance,
         default=TOLERANCE,
         metavar="SHARE",
-        help=f"share by which --cpu-gate may be exceeded ({TOLERANCE})",
+        help=f"fraction by which the --cpu-gate baseline may be exceeded ({TOLERANCE})",
     )
 
 
@@ -219,7 +227,9 @@ def _sizes(text: str) -> tuple[int, ...]:
 def _listed_counts(text: str) -> tuple[int, ...]:
     counts = text.split(",")
     if not all(one.isdigit() and int(one) and int(one) % LISTED_COUNT_STEP == 0 for one in counts):
-        raise argparse.ArgumentTypeError(f"{text!r} has a count that is no multiple of 1000")
+        raise argparse.ArgumentTypeError(
+            f"{text!r} contains a count that is not a multiple of 1000"
+        )
     return tuple(int(one) for one in counts)
 
 
@@ -227,15 +237,15 @@ def _tolerance(text: str) -> float:
     try:
         tolerance = float(text)
     except ValueError as error:
-        raise argparse.ArgumentTypeError(f"{text!r} is no number") from error
+        raise argparse.ArgumentTypeError(f"{text!r} is not a number") from error
     if not 0 <= tolerance <= 1:
-        raise argparse.ArgumentTypeError(f"{text!r} is not within 0 and 1")
+        raise argparse.ArgumentTypeError(f"{text!r} is not between 0 and 1")
     return tolerance
 
 
 def _rounds(text: str) -> int:
     if not text.isdigit() or not 1 <= int(text) <= ROUNDS_MAX:
-        raise argparse.ArgumentTypeError(f"{text!r} is not within 1 and {ROUNDS_MAX}")
+        raise argparse.ArgumentTypeError(f"{text!r} is not between 1 and {ROUNDS_MAX}")
     return int(text)
 
 
@@ -243,7 +253,7 @@ def _seconds(text: str) -> float:
     try:
         seconds = float(text)
     except ValueError as error:
-        raise argparse.ArgumentTypeError(f"{text!r} is no number") from error
+        raise argparse.ArgumentTypeError(f"{text!r} is not a number") from error
     if not 0 < seconds <= SECONDS_MAX:
-        raise argparse.ArgumentTypeError(f"{text!r} is not within 0 and {SECONDS_MAX}")
+        raise argparse.ArgumentTypeError(f"{text!r} is not between 0 and {SECONDS_MAX}")
     return seconds

@@ -81,7 +81,7 @@ def _bench(options: argparse.Namespace, command: str, say: Callable[[str], None]
         options.data_dir.mkdir(parents=True, exist_ok=True)
     folder = options.data_dir or Path(tempfile.gettempdir())
     if options.minio is not None and not os.access(options.minio, os.X_OK):
-        raise EndpointError(f"--minio {options.minio} isn't there, or is no program")
+        raise EndpointError(f"--minio {options.minio} does not exist or is not executable")
     parts = frozenset(options.only or Part)
     if Part.LOSSES in parts:
         _check_room(folder, (options.members or MEMBER_COUNT_OF_LOSSES) * options.repair_mib * MIB)
@@ -91,7 +91,7 @@ def _bench(options: argparse.Namespace, command: str, say: Callable[[str], None]
     summaries: list[Summary] = []
     ratios: list[Ratio] = []
     if parts != {Part.LOSSES}:
-        with _timed("deaths and throughput", seconds):
+        with _timed("failover and throughput", seconds):
             deaths, summaries, ratios = _in_calm_and_death(parts, options, say)
     if Part.LOSSES in parts:
         with _timed("losses", seconds):
@@ -119,8 +119,8 @@ def _check_room(folder: Path, stored_bytes: int) -> None:
     free_mib, wanted_mib = shutil.disk_usage(folder).free // MIB, stored_bytes * ROOM_SHARE // MIB
     if free_mib < wanted_mib:
         raise EndpointError(
-            f"{folder} has {free_mib:,} MiB left, {wanted_mib:,.0f} MiB are wanted; give another "
-            "--data-dir, or fewer --repair-mib"
+            f"{folder} has {free_mib:,} MiB free, but the benchmark needs {wanted_mib:,.0f} MiB. "
+            "Choose another --data-dir or reduce --repair-mib."
         )
 
 
@@ -143,7 +143,7 @@ def _in_calm_and_death(
         store = Store(members.endpoint())
         store.open()
         for role in (LEADER, FOLLOWER) if Part.DEATHS in parts else ():
-            say(f"{options.deaths} deaths of a {role}")
+            say(f"killing a {role} {options.deaths} times")
             deaths.append(measure_deaths(members, store, role, options.deaths, options.users))
         if Part.THROUGHPUT in parts:
             prefix = "rucket-beside-"
@@ -166,7 +166,7 @@ def _losses(options: argparse.Namespace, say: Callable[[str], None]) -> list[Los
         for remedy in Remedy:
             if remedy is Remedy.REMOVED and member_count == MEMBER_COUNT_MIN:
                 continue
-            say(f"a node is lost for good, and {remedy}")
+            say(f"a node is permanently lost and then {remedy}")
             loss = measure_loss(members, store, remedy, node_bytes, options.users, options.calm)
             found.append(loss)
     return found
@@ -179,11 +179,11 @@ def _parser() -> argparse.ArgumentParser:
         "--members",
         type=int,
         choices=(3, 4, 5),
-        help="number of nodes; by default 3, and 4 where one is lost for good. "
-        "With 3, a lost node is replaced, not removed: a cluster keeps 3 nodes",
+        help="number of nodes (default: 3, or 4 for the permanent loss of a node). A cluster "
+        "needs 3 nodes, so with 3 the lost node is replaced instead of removed",
     )
     parser.add_argument(
-        "--deaths", type=positive, default=5, help="times that a leader and a follower are killed"
+        "--deaths", type=positive, default=5, help="number of times to kill a leader and a follower"
     )
     parser.add_argument(
         "--users",
@@ -195,13 +195,16 @@ def _parser() -> argparse.ArgumentParser:
         "--repair-mib",
         type=positive,
         default=2048,
-        help="data of each node, in MiB, when one is lost for good (%(default)s)",
+        help="MiB of data on each node before a node is permanently lost (%(default)s)",
     )
     parser.add_argument(
-        "--calm", type=positive, default=10, help="seconds of load before that (%(default)s)"
+        "--calm",
+        type=positive,
+        default=10,
+        help="seconds of load before the node is lost (%(default)s)",
     )
     parser.add_argument(
-        "--rounds", type=positive, default=3, help="rounds of throughput (%(default)s)"
+        "--rounds", type=positive, default=3, help="number of throughput rounds (%(default)s)"
     )
     parser.add_argument(
         "--seconds", type=positive, default=2, help="duration of each round (%(default)s)"
@@ -211,14 +214,14 @@ def _parser() -> argparse.ArgumentParser:
         type=Part,
         choices=tuple(Part),
         action="append",
-        help="measure this part, and others that are given so; by default all",
+        help="measure only this part. Can be repeated (default: all parts)",
     )
     parser.add_argument(
         "--minio",
         type=Path,
         metavar="FILE",
         default=shutil.which("minio"),
-        help="a MinIO server to compare with; by default minio, where that is installed",
+        help="MinIO executable to compare with (default: minio, if installed)",
     )
     parser.add_argument("--report", type=Path, metavar="DIR", help="write index.html, cluster.json")
     parser.add_argument(

@@ -136,7 +136,7 @@ def _fetched_bytes(members: Members, numbers: Sequence[int]) -> int:
             found.append(lacking)
         return lacking is not None
 
-    wait_until(is_said, timeout_s=SAID_TIMEOUT_S, what="nodes to say what they lack")
+    wait_until(is_said, timeout_s=SAID_TIMEOUT_S, what="the nodes to report their missing data")
     return found[0].fetched_bytes
 
 
@@ -166,6 +166,6 @@ def _await_whole(
                 return tuple(course)
         if now_s > WHOLE_TIMEOUT_S:
             raise LoadError(
-                f"{WHOLE_TIMEOUT_S:.0f} s after a node was lost, others still lack something: "
-                f"{lacking}"
+                f"{WHOLE_TIMEOUT_S:.0f} s after a node was lost, the remaining nodes are still "
+                f"missing data: {lacking}"
             )

@@ -113,7 +113,11 @@ class Members:
             except (AdminApiError, ServerUnreachable):
                 return False
 
-        wait_until(has_failed, timeout_s=FAILED_TIMEOUT_S, what=f"the others to miss {name}")
+        wait_until(
+            has_failed,
+            timeout_s=FAILED_TIMEOUT_S,
+            what=f"the remaining nodes to detect the failure of {name}",
+        )
 
     def await_caught_up(self) -> None:
         """Wait until all nodes are reachable and up to date."""
@@ -127,7 +131,7 @@ class Members:
                 record.role != UNREACHABLE and not record.behind_entries for record in records
             )
 
-        wait_until(are_all_there, timeout_s=CAUGHT_UP_TIMEOUT_S, what="all members to be there")
+        wait_until(are_all_there, timeout_s=CAUGHT_UP_TIMEOUT_S, what="all nodes to be available")
 
     def lacking(self, numbers: Sequence[int]) -> Lacking | None:
         """Return the combined repair metrics of the nodes, or None if any node has none yet."""

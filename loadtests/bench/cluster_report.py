@@ -28,22 +28,23 @@ from rucket_platform.reports.page import html
 
 FORMAT_VERSION = 2
 DEATH_METHOD = (
-    "All processes of a node are killed at once while users write and read, who try again at "
-    "another node when one fails them. What counts is how long the one that waited longest did. "
-    "The node is back before the next one dies."
+    "All processes of a node are killed at once while users write and read. A user whose request "
+    "fails retries on another node. The result is the longest wait of any user. Each killed node "
+    "is restarted before the next node is killed."
 )
 LOSS_METHOD = (
-    "All processes of a voter are stopped, so that it neither answers nor refuses, as a machine "
-    "that is gone, and what it had stored is removed. The others take it for failed when rucket "
-    "cluster list-nodes says so. Then either an empty node takes its place and name, or the "
-    "others go on without it. Every node has all that it should when none has known of anything "
-    "missing for five seconds, which aren't counted. Half of the bytes are in objects of 1 MiB, "
-    "from four nodes on in fragments; the others, of 256 KiB, have three copies. Users go on with "
-    "objects of 1 and 64 KiB all the time."
+    "All processes of a voter are suspended and its data is deleted. Like a machine that has "
+    "disappeared, the node neither responds nor refuses connections. The failure counts as "
+    "detected when rucket cluster list-nodes reports it. Then either an empty node with the same "
+    "name replaces the lost node, or the cluster continues without it. Repair is complete when "
+    "no node has reported missing data for five seconds, which are not counted. Half of the "
+    "bytes are in 1 MiB objects, which are erasure-coded with four or more nodes. The rest are "
+    "in 256 KiB objects with three replicas. Users send requests for 1 KiB and 64 KiB objects "
+    "throughout."
 )
 THROUGHPUT_METHOD = (
-    "Sixteen connections, spread over all nodes. The stores take turns within each round; the "
-    "figures are medians of the rounds."
+    "Sixteen connections are spread over all nodes. Each round measures every store in turn. The "
+    "figures are the medians of the rounds."
 )
 
 
@@ -108,7 +109,7 @@ def _sections(report: ClusterReport) -> Iterator[Section]:
     if report.losses:
         tables = (loss_table(report), users_table(report))
         charts = _loss_charts(report.losses)
-        yield Section("A node is lost for good", (Text(LOSS_METHOD), *tables, *charts))
+        yield Section("Permanent loss of a node", (Text(LOSS_METHOD), *tables, *charts))
     if report.summaries:
         charts = [_rate_chart(report), *_latency_charts(report.summaries)]
         yield Section("Throughput", (Text(THROUGHPUT_METHOD), throughput_table(report), *charts))
@@ -116,15 +117,15 @@ def _sections(report: ClusterReport) -> Iterator[Section]:
 
 def _verdict(report: ClusterReport) -> Verdict:
     if not (report.deaths or report.losses):
-        return Verdict(None, "Throughput was measured, and held against nothing.")
+        return Verdict(None, "Throughput was measured, but has no target to meet.")
     missed = [
         *(
-            f"a write waits longer than {WAIT_S_MAX:g} s, or in vain, when a {each.whose} dies"
+            f"a write fails or waits longer than {WAIT_S_MAX:g} s when a {each.whose} dies"
             for each in report.deaths
             if not each.is_as_aimed
         ),
         *(
-            f"users' p99 doubles, or more, while a lost node is {each.remedy}"
+            f"users' p99 latency at least doubles while a lost node is {each.remedy}"
             for each in report.losses
             if not each.is_as_aimed
         ),
@@ -133,15 +134,15 @@ def _verdict(report: ClusterReport) -> Verdict:
         return Verdict(False, f"Missed: {'; '.join(missed)}.")  # noqa: FBT003 -- that is the verdict
     return Verdict(
         True,  # noqa: FBT003 -- that is the verdict
-        f"No write waits longer than {WAIT_S_MAX:g} s when a node dies, and users' p99 less than "
-        f"doubles while what was lost is made again.",
+        f"No write waits longer than {WAIT_S_MAX:g} s when a node dies, and users' p99 latency "
+        "less than doubles during the repair.",
     )
 
 
 def death_table(report: ClusterReport) -> Table:
     """Build the failover table, with a row for each role."""
     return Table(
-        f"a node of {report.member_count} dies",
+        f"failure of one of {report.member_count} nodes",
         ("who", "deaths", "longest write s: p50", "p99", "failed tries", "given up", "as aimed"),
         tuple(
             (
@@ -162,7 +163,7 @@ def death_table(report: ClusterReport) -> Table:
 def loss_table(report: ClusterReport) -> Table:
     """Build the repair table, with a row for each remedy."""
     return Table(
-        "a node is lost for good",
+        "permanent loss of a node",
         (
             "it is",
             "nodes",
@@ -247,8 +248,8 @@ def throughput_table(report: ClusterReport) -> Table:
 
 def _loss_charts(losses: Sequence[Loss]) -> list[Chart]:
     got = Chart(
-        "What nodes have got from each other",
-        "seconds since the remedy",
+        "Data received from peers",
+        "seconds since the repair began",
         "MB",
         tuple(
             Series(
@@ -261,7 +262,7 @@ def _loss_charts(losses: Sequence[Loss]) -> list[Chart]:
     )
     waits = [
         Chart(
-            f"Users' p99 in each second, before and after the node is {each.remedy.value}",
+            f"Users' p99 latency in each second, before and after the node is {each.remedy.value}",
             "seconds since then",
             "ms",
             tuple(
@@ -285,7 +286,7 @@ def _rate_chart(report: ClusterReport) -> Chart:
     for row in report.summaries:
         fastest[row.workload] = max(row.per_second, fastest.get(row.workload, 0.0))
     return Chart(
-        "Requests a second, beside the fastest",
+        "Requests per second, relative to the fastest store",
         "",
         "% of its",
         tuple(
@@ -306,7 +307,7 @@ def _latency_charts(summaries: Sequence[Summary]) -> list[Chart]:
     shares = tuple(100 * share for share in DISTRIBUTION_SHARES)
     return [
         Chart(
-            f"{workload.removeprefix('16 clients ')}: answered in time",
+            f"{workload.removeprefix('16 clients ')}: requests completed within a given time",
             "ms",
             "% of requests",
             tuple(

@@ -156,7 +156,7 @@ class _User:
         if self._request(lambda: found.append(self._ask(READ, path)), READ) and (
             found[-1] != body.data
         ):
-            raise LoadError(f"{path} has other bytes than were put")
+            raise LoadError(f"the content of {path} differs from the uploaded data")
 
     def _request(self, ask: Callable[[], object], method: str) -> bool:
         started_s = time.monotonic()
@@ -177,7 +177,7 @@ class _User:
             self.node += 1
             time.sleep(pause_s)
             pause_s = min(2 * pause_s, LONGEST_PAUSE_S)
-        raise AssertionError("there is no end to counting")
+        raise AssertionError("an infinite counter ended")
 
     def _ask(self, method: str, path: str, body: Body | None = None) -> bytes:
         """Send a single request.

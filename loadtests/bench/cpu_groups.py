@@ -33,7 +33,7 @@ class CpuGroup:
         try:
             self._directory.mkdir()
         except OSError as error:
-            raise EndpointError(f"a cgroup can't be made, which needs root: {error}") from error
+            raise EndpointError(f"cannot create a cgroup, which requires root: {error}") from error
 
     @property
     def command_prefix(self) -> tuple[str, ...]:
@@ -55,7 +55,7 @@ class CpuGroup:
         wait_until(
             lambda: not (self._directory / "cgroup.procs").read_text(),
             timeout_s=EMPTY_TIMEOUT_S,
-            what=f"the processes of {self._directory} to end",
+            what=f"the processes in {self._directory} to exit",
         )
         self._directory.rmdir()
 
@@ -86,6 +86,7 @@ def _find_parent(root: Path) -> tuple[Path, bool]:
     if (root / "cpu" / "cpu.cfs_quota_us").exists():
         return root / "cpu", False
     raise EndpointError(
-        f"{root} has no cgroups that limit processors: they need root, and are hidden in most "
-        "containers and by `ip netns exec` (not by `nsenter --net=FILE`)"
+        f"{root} has no cgroups with a CPU controller. They need root, and are hidden in most "
+        "containers and by `ip netns exec`. Use `nsenter --net=FILE` to enter a network "
+        "namespace."
     )

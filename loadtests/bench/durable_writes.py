@@ -48,7 +48,7 @@ def run_durable_writes(parent: Path, size_bytes: int, seconds: float) -> float:
             thread.join()
         elapsed = time.perf_counter() - started
     if errors:
-        raise LoadError(f"durable writes in {parent}: {errors[0]}") from errors[0]
+        raise LoadError(f"durable writes in {parent} failed: {errors[0]}") from errors[0]
     return sum(counts) / elapsed
 
 

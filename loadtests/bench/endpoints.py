@@ -58,7 +58,9 @@ def parse_endpoint(text: str) -> Endpoint:
     url, access_key, secret_key = parts
     split = urlsplit(url)
     if split.scheme != "http" or split.hostname is None or split.path not in ("", "/"):
-        raise EndpointError(f"{url!r} is not http://HOST:PORT (the load generator speaks no TLS)")
+        raise EndpointError(
+            f"{url!r} is not http://HOST:PORT. The load generator does not support TLS."
+        )
     return Endpoint(name, split.hostname, split.port or DEFAULT_PORT, access_key, secret_key)
 
 
@@ -76,6 +78,6 @@ def require_loopback(endpoint: Endpoint) -> None:
     outside = [one for one in sorted(addresses) if not ipaddress.ip_address(one).is_loopback]
     if outside:
         raise EndpointError(
-            f"{endpoint.name}: {endpoint.host} is {', '.join(outside)}, not on this machine; "
-            "load is sent elsewhere only with --allow-remote"
+            f"{endpoint.name}: {endpoint.host} resolves to {', '.join(outside)}, which is not on "
+            "this machine. Pass --allow-remote to send load to another machine."
         )

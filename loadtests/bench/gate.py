@@ -85,10 +85,13 @@ def read_baseline(path: Path) -> dict[str, float]:
     try:
         document = json.loads(path.read_text(encoding="utf-8"))
         if document["format_version"] != FORMAT_VERSION:
-            raise EndpointError(f"{path} is of format {document['format_version']}, not 1")
+            raise EndpointError(
+                f"{path} is in format version {document['format_version']}, but only version 1 is "
+                "supported"
+            )
         return {name: float(yards) for name, yards in document["yards"].items()}
     except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
-        raise EndpointError(f"{path} is no baseline: {error!r}") from error
+        raise EndpointError(f"{path} is not a valid baseline: {error!r}") from error
 
 
 def write_baseline(path: Path, found: Sequence[Cost]) -> None:

@@ -100,8 +100,8 @@ def _check_share(cores: float) -> None:
     most = SHARE_MAX * (os.cpu_count() or 1)
     if cores > most:
         raise EndpointError(
-            f"the nodes would use {cores:.2f} cores together, and this machine has {most:.2f} for "
-            "them; give fewer --cores, or fewer --nodes"
+            f"the nodes would use {cores:.2f} cores in total, but only {most:.2f} are available. "
+            "Use fewer --cores or fewer --nodes."
         )
 
 
@@ -188,7 +188,7 @@ def _measure_once(
         measured, used = _watched(members, lambda: staged.run(seconds))
     staged.verify()
     if _find_leader(members) != leader:
-        raise LoadError(f"{workload.name}: another node leads now")
+        raise LoadError(f"{workload.name}: the leader changed during the measurement")
     used_by_leader, used_by_other = _by_role(used, leader)
     taken_s = [one for times in measured.latencies_s.values() for one in times]
     return Load(
@@ -259,14 +259,14 @@ def _by_role(used: Sequence[Usage], leader: int) -> tuple[Usage, Usage]:
 def _cores(text: str) -> float:
     cores = float(text)
     if not 0.1 <= cores <= 64:
-        raise argparse.ArgumentTypeError("not within 0.1 and 64")
+        raise argparse.ArgumentTypeError("not between 0.1 and 64")
     return cores
 
 
 def _node_count(text: str) -> int:
     count = positive(text)
     if count == 2:
-        raise argparse.ArgumentTypeError("a cluster has 3 nodes at least")
+        raise argparse.ArgumentTypeError("a cluster needs at least 3 nodes")
     return count
 
 

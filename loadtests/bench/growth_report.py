@@ -28,14 +28,14 @@ US = 1_000_000
 LARGER_COUNTS = (3, 10, 30, 100)
 LARGER_MACHINE = Machine(cores=4)
 METHOD = (
-    "All nodes run on this machine, each in a cgroup that gives its processes the same share of a "
-    "core. The CPU time of a request is what they use more than without requests. Rates and CPU "
-    "times are adjusted to the fastest yardstick: a fixed piece of work, measured meanwhile."
+    "All nodes run on this machine, each in a cgroup with the same share of a core. The CPU time "
+    "of a request excludes the CPU time that idle nodes use. A fixed reference task is timed "
+    "during each measurement, and rates and CPU times are scaled to its fastest run."
 )
 MODEL = (
-    "A request costs a node, of n: each + (divided + away · (1 - 3/n)) / n, and the leader "
-    "follower · (n - 1) besides. The constants are fitted to the clusters of several nodes above. "
-    "A node process uses one core at most, gateways use all."
+    "In a cluster of n nodes, a request costs every node each + (divided + away · (1 - 3/n)) / "
+    "n. The leader additionally spends follower · (n - 1). The constants are fitted to the "
+    "multi-node clusters above. A node process uses at most one core, and gateways use all cores."
 )
 
 
@@ -116,7 +116,7 @@ def _sentence(report: GrowthReport) -> str:
         f"{_name(load)} {after.per_second / load.per_second:.1f}"
         for load, after in zip(first.loads, last.loads, strict=True)
     )
-    return f"With {last.node_count} nodes, times the rate with {first.node_count}: {ratios}."
+    return f"Throughput of {last.node_count} nodes relative to {first.node_count}: {ratios}."
 
 
 def _name(request: Load | Model) -> str:
@@ -205,7 +205,7 @@ def constants_table(report: GrowthReport) -> Table:
             if any(cost):
                 rows.append((_name(model), part, *(round(value * unit, 1) for value in cost)))
     return Table(
-        "what a request costs",
+        "cost per request",
         ("request", "part", "each", "divided", "away", "follower"),
         tuple(rows),
     )

@@ -109,7 +109,7 @@ def _loop(poller: select.epoll, connections: dict[int, "_Connection"], seconds: 
     while running:
         events = poller.poll(STALL_TIMEOUT_S)
         if not events:
-            raise LoadError(f"no answer to {running} requests within {STALL_TIMEOUT_S} s")
+            raise LoadError(f"no response to {running} requests within {STALL_TIMEOUT_S} s")
         for fileno, event in events:
             connection = connections[fileno]
             if event & select.EPOLLOUT:
@@ -202,7 +202,7 @@ class _Connection:
         except BlockingIOError:
             return False
         if count == 0:
-            raise LoadError(f"{self._name}: connection closed before the answer was complete")
+            raise LoadError(f"{self._name}: the connection closed before the response was complete")
         data = self._view[:count]
         if self._status == 0:
             rest = self._read_head(data)
@@ -239,7 +239,9 @@ class _Connection:
         while self._unsent:
             _, writable, _ = select.select([], [self._socket], [], STALL_TIMEOUT_S)
             if not writable:
-                raise LoadError(f"{self._name}: nothing was taken for {STALL_TIMEOUT_S} s")
+                raise LoadError(
+                    f"{self._name}: the server accepted no data for {STALL_TIMEOUT_S} s"
+                )
             self._push()
 
     def _read_head(self, data: memoryview) -> memoryview | None:
@@ -248,7 +250,7 @@ class _Connection:
         end = self._head.find(b"\r\n\r\n")
         if end < 0:
             if len(self._head) > HEAD_BYTES_MAX:
-                raise LoadError(f"{self._name}: the answer's head is too long")
+                raise LoadError(f"{self._name}: the response headers are too long")
             return None
         rest = memoryview(self._head)[end + 4 :]
         lines = self._head[:end].decode("latin-1").split("\r\n")
@@ -267,7 +269,9 @@ class _Connection:
         elif self._headers.get("transfer-encoding") == "chunked":
             self._chunks = b""
         else:
-            raise LoadError(f"{self._name}: the answer has neither length nor chunks")
+            raise LoadError(
+                f"{self._name}: the response has neither a Content-Length nor chunked encoding"
+            )
         return rest
 
     def _read_body(self, data: memoryview) -> bool:
@@ -294,10 +298,10 @@ class _Connection:
             raise LoadError(f"{self._name}: status {self._status}: {excerpt}")
         if not is_other and request.expected_size not in (None, self._size):
             raise LoadError(
-                f"{self._name}: {self._size} bytes came, {request.expected_size} expected"
+                f"{self._name}: received {self._size} bytes, expected {request.expected_size}"
             )
         if self._unsent:
-            raise LoadError(f"{self._name}: answered before the request was sent")
+            raise LoadError(f"{self._name}: the server responded before the request was sent")
         self.bytes_moved += self._size
         return True
 

@@ -80,7 +80,7 @@ def _measure(
     pair.run_target(min(1.0, seconds))
     pair.run_limit(min(1.0, seconds))
     for number in range(round_count):
-        progress(f"{pair.name} beside {pair.limit}: round {number + 1}")
+        progress(f"{pair.name} compared with {pair.limit}: round {number + 1}")
         target_rates.append(pair.run_target(seconds))
         limit_rates.append(pair.run_limit(seconds))
     ratios = [ours / most for ours, most in zip(target_rates, limit_rates, strict=True)]

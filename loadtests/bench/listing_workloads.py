@@ -117,7 +117,7 @@ def put_listed(store: Store, object_count: int) -> None:
         measured = run_scripts(store.endpoint, scripts, SEED_SECONDS_MAX)
         if measured.unit_count != len(requests):
             raise LoadError(
-                f"{store.name}: putting {len(requests)} keys took more than {SEED_SECONDS_MAX} s"
+                f"{store.name}: uploading {len(requests)} keys took more than {SEED_SECONDS_MAX} s"
             )
     s3.put_object(Bucket=store.listed_bucket, Key=done, Body=b"")
 

@@ -80,7 +80,7 @@ def measure_memory(
     empty = processes.pss_bytes()
     say(f"putting {object_count:,} objects")
     put_listed(store, object_count)
-    say("waiting until all is idle")
+    say("waiting until the server is idle")
     wait_idle(processes)
     filled = processes.pss_bytes()
     with ExitStack() as stack:
@@ -125,7 +125,7 @@ def _open_connection(endpoint: Endpoint, stack: ExitStack) -> None:
     except OSError as error:
         raise LoadError(f"{endpoint.name}: a connection failed: {error}") from error
     if answer.status != 200:
-        raise LoadError(f"{endpoint.name}: health is answered with {answer.status}")
+        raise LoadError(f"{endpoint.name}: the health check returned status {answer.status}")
 
 
 def main(arguments: Sequence[str]) -> int:

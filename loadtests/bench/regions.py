@@ -52,7 +52,10 @@ def _run(options: argparse.Namespace) -> int:
         messages.print(text, markup=False, highlight=False)
 
     if (options.minio is None) != (options.mc is None):
-        say("error: --minio and --mc go together: the client has MinIO's sites replicate")
+        say(
+            "error: --minio and --mc must be used together, because mc sets up MinIO's site "
+            "replication"
+        )
         return ExitCode.UNJUDGED
     check_folder(options.report)
     try:
@@ -77,7 +80,7 @@ def _bench(options: argparse.Namespace, command: str, say: Callable[[str], None]
         lags = _lags(pair, options, say)
         deaths = []
         for number in range(options.deaths):
-            say(f"Rucket: a region dies, {number + 1} of {options.deaths}")
+            say(f"Rucket: killing a region, run {number + 1} of {options.deaths}")
             rate = options.death_rate
             deaths.append(measure_death(pair, rate, options.calm, options.patience))
         catch_ups = _catch_ups(pair, options, say)
@@ -105,7 +108,7 @@ def _folder(options: argparse.Namespace) -> Iterator[Path]:
 def _lags(pair: Pair, options: argparse.Namespace, say: Callable[[str], None]) -> list[Lag]:
     found = []
     for rate in options.rates:
-        say(f"{pair.name}: {rate} writes a second for {options.seconds} s")
+        say(f"{pair.name}: {rate} writes per second for {options.seconds} s")
         found.append(measure_lag(pair, rate, options.seconds, options.patience))
     return found
 
@@ -119,7 +122,7 @@ def _catch_ups(
         written = Amount(options.away_objects, sys.maxsize, float("inf"))
     found = []
     for size_bytes in AWAY_SIZES_BYTES:
-        say(f"{pair.name}: a region is away while objects of {size_bytes // KIB} KiB are written")
+        say(f"{pair.name}: writing objects of {size_bytes // KIB} KiB while a region is down")
         found.append(measure_catching_up(pair, size_bytes, written, options.patience))
     return found
 
@@ -149,23 +152,23 @@ def _parser() -> argparse.ArgumentParser:
         "--seconds", type=positive, default=30, help="duration at each rate (%(default)s)"
     )
     parser.add_argument(
-        "--deaths", type=positive, default=3, help="times that a region is killed (%(default)s)"
+        "--deaths", type=positive, default=3, help="number of times to kill a region (%(default)s)"
     )
     parser.add_argument(
         "--death-rate",
         type=positive,
         default=500,
-        help="writes per second before each (%(default)s)",
+        help="writes per second before each kill (%(default)s)",
     )
     parser.add_argument(
-        "--calm", type=positive, default=10, help="seconds of load before each (%(default)s)"
+        "--calm", type=positive, default=10, help="seconds of load before each kill (%(default)s)"
     )
     parser.add_argument(
         "--away-objects",
         type=_object_count,
         metavar="N",
-        help="objects of 1 KiB, and as many of 1 MiB, that are written while a region is away; by "
-        "default those of a minute, up to 1 GiB",
+        help="number of 1 KiB objects, and of 1 MiB objects, to write while a region is down "
+        "(default: one minute of writes, up to 1 GiB)",
     )
     parser.add_argument(
         "--patience",

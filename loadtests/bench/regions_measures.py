@@ -233,7 +233,9 @@ def _await_switch(writers: Writers, died_s: float) -> None:
         if len(first_answers(1, dict(writers.acknowledged), died_s)) == WRITER_COUNT:
             return
         time.sleep(0.05)
-    raise LoadError(f"not every client writes again {SWITCH_TIMEOUT_S} s after a region has died")
+    raise LoadError(
+        f"some clients still cannot write {SWITCH_TIMEOUT_S} s after the region was killed"
+    )
 
 
 def _settled(store: Store, prefix: str) -> set[int]:
@@ -256,7 +258,7 @@ def _await_all(pair: Pair, prefix: str, numbers: set[int], patience_s: float) ->
             return
         if time.monotonic() > deadline_s:
             raise LoadError(
-                f"{patience_s:.0f} s after a region that died is back, {lacking[0]} objects that "
-                f"were answered are missing there and {lacking[1]} in the other one"
+                f"{patience_s:.0f} s after the killed region restarted, {lacking[0]} acknowledged "
+                f"objects are missing from that region and {lacking[1]} from the surviving region"
             )
         time.sleep(LISTING_PAUSE_S)

@@ -58,7 +58,7 @@ class MinioServer:
     @property
     def pid(self) -> int:
         """The ID of the server's only process."""
-        assert self._process is not None, "it has been started"
+        assert self._process is not None, "the server has been started"
         return self._process.pid
 
     def start(self) -> None:
@@ -95,11 +95,11 @@ class MinioServer:
                     start_new_session=True,
                 )
         except OSError as error:
-            raise EndpointError(f"--minio {self._program} can't be run: {error}") from error
+            raise EndpointError(f"cannot run --minio {self._program}: {error}") from error
         wait_until(self._is_ready, timeout_s=READY_TIMEOUT_S, what=f"{self.endpoint.name}; {log}")
 
     def _is_ready(self) -> bool:
-        assert self._process is not None, "it has been started"
+        assert self._process is not None, "the server has been started"
         if self._process.poll() is not None:
             said = (self._folder / "server.log").read_text(errors="replace")[-1000:]
             raise EndpointError(f"{self.endpoint.name} ended: {self._process.returncode}\n{said}")
@@ -187,9 +187,9 @@ def _join(mc: Path, folder: Path, sites: tuple[MinioServer, MinioServer]) -> Non
                 check=False,
             )
         except OSError as error:
-            raise EndpointError(f"--mc {mc} can't be run: {error}") from error
+            raise EndpointError(f"cannot run --mc {mc}: {error}") from error
         if done.returncode == 0:
             return
         said = (done.stdout + done.stderr).strip()
         time.sleep(1)
-    raise EndpointError(f"MinIO's sites can't be joined: {said}")
+    raise EndpointError(f"cannot set up MinIO's site replication: {said}")

@@ -28,24 +28,26 @@ from rucket_platform.reports.page import html
 FORMAT_VERSION = 1
 KIB = 1024
 LAG_METHOD = (
-    "Clients write objects of 1 KiB into one region, evenly spread over time. Some twenty of them "
-    "a second are looked for in the other region from the moment of the answer on, by GET, until "
-    "they are there: that is the lag, to within 10 ms and a fifth of it. The other way of looking "
-    "at it is the region's own: its metric rucket_replication_lag_seconds, twice a second."
+    "Clients write 1 KiB objects to one region at a steady rate. About twenty objects per second "
+    "are polled with GET in the other region. The lag is the time from the write's response "
+    "until the object is readable there, accurate to 10 ms plus 20%. As a cross-check, the "
+    "region's metric rucket_replication_lag_seconds is sampled twice per second."
 )
 CATCH_UP_METHOD = (
-    "One region is killed, and objects are written into the other one as fast as it takes them. "
-    "From the start of the one that was away it is counted how long it takes until its listing has "
-    "them all; objects and MB a second count from when it is ready. The other way of looking at it "
-    "is the other region's own: since when rucket_replication_backlog_records has been 0."
+    "One region is killed, and objects are written to the other region as fast as possible. The "
+    "catch-up time runs from the restart of the killed region until its listing contains every "
+    "object. Objects and MB per second are counted from the moment the region is ready. As a "
+    "cross-check, the report shows when the other region's metric "
+    "rucket_replication_backlog_records reached 0."
 )
 DEATH_METHOD = (
-    "All processes of a region are killed at once while clients write into it. What it had "
-    "answered and the other region hasn't got is lost until the first one is back: that is the "
-    "RPO. The clients know both regions; the RTO is how long each of them takes until the other "
-    "region has answered a write. They learn of the death at once, since the machine still refuses "
-    "their connections; of a machine that is gone they would learn by a time-out. The other way of "
-    "looking at what is lost is the region's own: what it last said that the other one lacked."
+    "All processes of a region are killed at once while clients write to it. Acknowledged writes "
+    "that have not reached the other region are lost until the killed region returns: that is "
+    "the RPO. The clients know both regions. The RTO is the time until the other region "
+    "acknowledges a write from each client. Clients detect the failure immediately, because the "
+    "machine refuses their connections. If the machine disappeared, they would have to wait for "
+    "a timeout. As a cross-check, the report shows the last backlog that the killed region "
+    "reported."
 )
 
 
@@ -106,14 +108,14 @@ def _verdict(lags: Sequence[Lag]) -> Verdict:
     what = "above" if missed else "below"
     return Verdict(
         not missed,
-        f"With {rates} writes a second, the p99 of the lag is {what} {LAG_S_MAX:g} s.",
+        f"With {rates} writes per second, the p99 of the lag is {what} {LAG_S_MAX:g} s.",
     )
 
 
 def lag_table(report: RegionsReport) -> Table:
     """Build the lag table, with a row for each write rate and pair of regions."""
     return Table(
-        "from the answer in one region until it can be read in the other",
+        "time from the response in one region until the object is readable in the other",
         (
             "regions",
             "writes a second: wanted",
@@ -146,7 +148,7 @@ def lag_table(report: RegionsReport) -> Table:
 def catch_up_table(report: RegionsReport) -> Table:
     """Build the catch-up table, with a row for each object size and pair of regions."""
     return Table(
-        "after a region was away",
+        "catch-up after a region outage",
         (
             "regions",
             "KiB each",
@@ -217,7 +219,7 @@ def _rounded(value: float | None) -> float | None:
 def _lag_charts(lags: Sequence[Lag]) -> list[Block]:
     return [
         Chart(
-            f"{rate:,} writes a second wanted",
+            f"Target rate: {rate:,} writes per second",
             "seconds",
             "ms until it can be read",
             tuple(
@@ -240,7 +242,7 @@ def _catch_up_charts(report: RegionsReport) -> list[Block]:
     return [
         Chart(
             f"Objects of {size_bytes // KIB:,} KiB that have arrived",
-            "seconds from the start of the region that was away",
+            "seconds since the region restarted",
             "objects",
             tuple(
                 Series(
@@ -257,11 +259,11 @@ def _catch_up_charts(report: RegionsReport) -> list[Block]:
 
 
 def _death_charts(report: RegionsReport) -> list[Block]:
-    names = ("the region that dies", "the other one")
+    names = ("killed region", "surviving region")
     return [
         Chart(
-            f"Death {number}: writes answered in each tenth of a second",
-            "seconds from the death",
+            f"Failure {number}: acknowledged writes per 100 ms",
+            "seconds since the failure",
             "writes",
             tuple(
                 Series(
@@ -272,7 +274,7 @@ def _death_charts(report: RegionsReport) -> list[Block]:
                 )
                 for region, name in enumerate(names)
             ),
-            (Band("it is killed", 0.0, 0.0),),
+            (Band("region killed", 0.0, 0.0),),
             height_px=220,
         )
         for number, death in enumerate(report.deaths, 1)

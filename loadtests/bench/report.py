@@ -95,7 +95,7 @@ def _limit_lines(report: Report) -> list[str]:
     if not report.limits:
         return []
     return [
-        "Against what the machine allows:",
+        "Compared with the machine's limits:",
         "",
         _markdown_row(LIMIT_COLUMNS),
         "|---|---|" + "---:|" * (len(LIMIT_COLUMNS) - 2),
@@ -118,15 +118,19 @@ def _limit_row(limit: LimitSummary) -> tuple[str, ...]:
 def _client_limit_lines(report: Report) -> list[str]:
     if not report.client_limits:
         return []
-    lines = ["Where the client itself is half of the way or more to its own limit:", ""]
+    lines = ["Workloads in which the client reaches at least half of its own limit:", ""]
     for one in report.client_limits:
         ratios = ", ".join(f"{most:.1f} to {peer}" for peer, most in one.ratios_max.items())
         lines.append(
-            f"- {one.workload}: {_number(one.client_cpu_us)} µs of the client's own, so "
-            f"{_number(one.per_second_max)} a second at most; the target reaches "
-            f"{one.reached:.0%} of it."
+            f"- {one.workload}: the client uses {_number(one.client_cpu_us)} µs of CPU time per "
+            f"request, which allows at most {_number(one.per_second_max)} requests per second. "
+            f"The target reaches {one.reached:.0%} of that rate."
             + (f" No ratio can exceed {ratios}." if ratios else "")
-            + (f" It spends them on {'; '.join(one.functions)}." if one.functions else "")
+            + (
+                f" The client spends this time in {'; '.join(one.functions)}."
+                if one.functions
+                else ""
+            )
         )
     return [*lines, ""]
 
@@ -144,7 +148,7 @@ def print_report(report: Report, console: Console) -> None:
         previous = row[0]
     console.print(table)
     if report.limits:
-        beside = Table(title="against what the machine allows", box=box.SIMPLE_HEAD)
+        beside = Table(title="compared with the machine's limits", box=box.SIMPLE_HEAD)
         for number, name in enumerate(LIMIT_COLUMNS):
             beside.add_column(name, justify="left" if number < 2 else "right", no_wrap=True)
         for limit in report.limits:
@@ -192,4 +196,4 @@ def _markdown_row(cells: Sequence[str]) -> str:
 
 
 def _caution(report: Report) -> str:
-    return " A quick look, no figures to quote." if report.quick else ""
+    return " This was a quick run, so do not publish its figures." if report.quick else ""

@@ -81,7 +81,7 @@ def _run(options: argparse.Namespace) -> int:
     if options.most is None:
         return ExitCode.PASSED
     dearer = exceeded(totals(budget), read_limits(options.most), options.tolerance)
-    for line in dearer or ["No request costs more than it may."]:
+    for line in dearer or ["No request exceeds its budget."]:
         console.print(line, markup=False, highlight=False)
     return ExitCode.FAILED if dearer else ExitCode.PASSED
 
@@ -101,7 +101,7 @@ def measure(request_count: int, data_dir: Path | None) -> Budget:
         LoadError: A request failed.
     """
     if shutil.which("strace") is None:
-        raise EndpointError("strace isn't installed: it counts the system calls")
+        raise EndpointError("strace isn't installed. Install it to count system calls.")
     with tempfile.TemporaryDirectory(prefix="rucket-budget-", dir=data_dir) as name:
         outputs = [Path(name) / f"calls-{number + 1}" for number in range(NODE_COUNT)]
         places = [Place(output.with_suffix(".node"), _traced(output)) for output in outputs]
@@ -242,7 +242,7 @@ def _parser() -> argparse.ArgumentParser:
         "--requests", type=positive, default=20, help="requests of each kind and size (%(default)s)"
     )
     parser.add_argument(
-        "--most", type=Path, metavar="FILE", help="fail if a count exceeds that in FILE"
+        "--most", type=Path, metavar="FILE", help="fail if a count exceeds its limit in FILE"
     )
     parser.add_argument(
         "--minio", type=Path, metavar="FILE", help="a MinIO server whose calls are counted as well"
@@ -252,7 +252,7 @@ def _parser() -> argparse.ArgumentParser:
         "--tolerance",
         type=float,
         default=0.25,
-        help="share by which --most may be exceeded (%(default)s)",
+        help="fraction by which the limits of --most may be exceeded (%(default)s)",
     )
     parser.add_argument(
         "--data-dir", type=Path, metavar="DIR", help="directory for the data of the nodes"

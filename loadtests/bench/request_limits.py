@@ -18,7 +18,7 @@ def exceeded(found: Limits, limits: Limits, tolerance: float) -> list[str]:
         for column, count in columns.items():
             limit = limits.get(kind, {}).get(column, 0.0)
             if count > max(limit * (1 + tolerance), limit + 1):
-                lines.append(f"{kind}: {count:.1f} {column}, and it was {limit:.1f}")
+                lines.append(f"{kind}: {count:.1f} {column}, but the budget is {limit:.1f}")
     return lines
 
 
@@ -31,10 +31,13 @@ def read_limits(path: Path) -> Limits:
     try:
         document = json.loads(path.read_text(encoding="utf-8"))
         if document["format_version"] != FORMAT_VERSION:
-            raise EndpointError(f"{path} is of format {document['format_version']}, not 1")
+            raise EndpointError(
+                f"{path} has format version {document['format_version']}, but only version 1 is "
+                "supported"
+            )
         limits: Limits = document["requests"]
     except (OSError, ValueError, KeyError, TypeError) as error:
-        raise EndpointError(f"{path} has no limits: {error!r}") from error
+        raise EndpointError(f"cannot read limits from {path}: {error!r}") from error
     return limits
 
 

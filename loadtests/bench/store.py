@@ -115,8 +115,8 @@ class Store:
         except ClientError as error:
             code = error.response["Error"]["Code"]
             raise EndpointError(
-                f"{self.name} at {self.endpoint.url} refuses to make a bucket: {code} "
-                f"(access key {self.endpoint.access_key})"
+                f"{self.name} at {self.endpoint.url} refused to create a bucket: {code} (access "
+                f"key {self.endpoint.access_key})"
             ) from error
         except BotoCoreError as error:
             raise EndpointError(f"{self.name} at {self.endpoint.url}: {error}") from error
@@ -221,7 +221,9 @@ def check_content(store_name: str, key: str, data: bytes, body: Body) -> None:
         LoadError: The hashes differ.
     """
     if hashlib.sha256(data).hexdigest() != body.sha256:
-        raise LoadError(f"{store_name}: {key} has other bytes than were put ({len(data)} bytes)")
+        raise LoadError(
+            f"{store_name}: the content of {key} differs from the uploaded data ({len(data)} bytes)"
+        )
 
 
 def once(requests: Sequence[Request]) -> Script:

@@ -48,7 +48,7 @@ def test_a_drawn_plan_is_shown_with_what_came_of_it() -> None:
     first, second, *_ = drawn.faults
     events = [
         Event(first.fault.name, 4.5, 7.25, 9, planned=first),
-        Event(second.fault.name, 5, 8, 9, "it could not be put right: no", second),
+        Event(second.fault.name, 5, 8, 9, "the fault could not be cleared: no", second),
     ]
     judged = Judged(drawn, 1, judge(drawn, Notes(), events), tuple(events), logs={"node-1": b"!"})
     files = report_files("it", "now", 1, [judged])
@@ -57,6 +57,6 @@ def test_a_drawn_plan_is_shown_with_what_came_of_it() -> None:
         planned.fault.name for planned in drawn.faults
     ]
     assert all(planned.fault.name in page for planned in drawn.faults)
-    assert "it could not be put right: no" in page
-    assert "left out: no node to meet" in page
+    assert "the fault could not be cleared: no" in page
+    assert "left out: no suitable node" in page
     assert files["region-random-node-1.log"] == b"!"

@@ -171,7 +171,7 @@ def test_a_fault_that_hardly_anybody_met_proves_nothing() -> None:
         verdicts = judge(replace(SCENARIO, hypothesis=hypothesis), good_notes(), EVENTS)
         problems = [problem for verdict in verdicts for problem in verdict.problems]
         assert len(problems) == broken_promises
-        assert all("only 10 requests met a fault" in problem for problem in problems)
+        assert all("only 10 requests were affected by a fault" in problem for problem in problems)
 
 
 def reads_under_fault(*reads: Attempt) -> list[str]:
@@ -314,7 +314,7 @@ def test_what_only_a_lost_region_had_is_counted_and_so_is_the_wait() -> None:
     verdict = seen_in_deployment(notes, "a lost region")
 
     assert verdict.kept
-    assert verdict.seen == ("RPO 2.50 s, RTO 0.70 s; acknowledged, and nowhere else: 2 writes")
+    assert verdict.seen == "RPO 2.50 s, RTO 0.70 s, 2 acknowledged writes not replicated"
     strict = replace(KEPT.hypothesis, loss_s_max=2, takeover_s_max=0.5)
     verdicts = judge(replace(KEPT, hypothesis=strict), notes, EVENTS)
     (broken_one,) = (v for v in verdicts if not v.kept)

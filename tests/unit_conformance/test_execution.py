@@ -188,7 +188,7 @@ def test_a_suite_whose_pytest_can_t_start_is_an_error_and_no_result(
 ) -> None:
     """A crash must not look like a score of nothing."""
     broken = Suite(tmp_path, "unknown", suite.python)
-    with pytest.raises(SuiteError, match="pytest ended with"):
+    with pytest.raises(SuiteError, match="pytest exited with code"):
         run_tests(broken, target, listed("fails"), PACE, lambda *_: None, PROGRESS)
 
 
@@ -203,7 +203,7 @@ def test_a_target_without_the_six_accounts_is_refused_before_anything_runs(
 
 def test_what_isn_t_a_checkout_of_the_suite_is_refused(tmp_path: Path) -> None:
     """With what would be one."""
-    with pytest.raises(SuiteError, match="give a checkout of ceph/s3-tests"):
+    with pytest.raises(SuiteError, match="Pass a checkout of ceph/s3-tests"):
         prepare_suite(str(tmp_path), Progress(Console(stderr=True)))
 
 
@@ -270,5 +270,5 @@ def test_a_server_that_goes_away_has_not_failed_the_rest(suite: Suite, tmp_path:
     with own_server(users=wanted_users(1), directory=tmp_path / "own") as server:
         target = server.start()
         tests = listed("goes_on_afterwards", "fails")
-        with pytest.raises(SuiteError, match="went away in the middle"):
+        with pytest.raises(SuiteError, match="became unreachable during the run"):
             run_tests(suite, target, tests, PACE, lambda *_: server.stop(), PROGRESS)

@@ -76,12 +76,12 @@ def test_a_file_of_expectations_is_read_back_as_written(cause: str, tests: set[s
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
-        (to_toml(replace(KNOWN, count_max=1)), "may only fall"),
+        (to_toml(replace(KNOWN, count_max=1)), "may only decrease"),
         (to_toml(replace(KNOWN, known=KNOWN.known * 2)), "twice"),
         (to_toml(replace(KNOWN, known=(replace(KNOWN.known[0], cause=" "),))), "without a cause"),
-        ("selection = 'D9'\ncount_max = 0", "isn't a file"),
-        ("count_max = 0", "isn't a file"),
-        ("[[known]]", "isn't a file"),
+        ("selection = 'D9'\ncount_max = 0", "is not a valid expectations file"),
+        ("count_max = 0", "is not a valid expectations file"),
+        ("[[known]]", "is not a valid expectations file"),
         ("= 1", "is not TOML"),
     ],
 )

@@ -39,7 +39,7 @@ def test_a_report_has_a_page_for_people_and_files_for_machines() -> None:
     files = report_files(run, judge(run, known), run, [run])
     text = files["index.html"]
     assert isinstance(text, str)
-    assert "every failure is a known one" in text
+    assert "All failures are expected" in text
     assert "<NotImplemented>" not in text
     assert json.loads(files["results.json"])["results"][0]["outcome"] == "passed"
     suites = ElementTree.fromstring(files["junit.xml"])
@@ -110,6 +110,6 @@ def test_two_servers_beside_each_other_are_called_by_their_names() -> None:
     one = d1_run()
     passed = tuple(Result(result.node_id, Outcome.PASSED, 0) for result in one.results)
     text = html(comparison_report(one, replace(one, target="Another", results=passed)))
-    assert "passed by Another alone 1" in text
+    assert "passed only by Another 1" in text
     assert f"{one.target}: D0" in text
     assert "became" not in text

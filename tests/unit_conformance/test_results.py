@@ -81,7 +81,7 @@ def test_a_test_that_never_ran_isn_t_forgotten() -> None:
             "PutObjectAcl: NotImplemented",
         ),
         ("E       Failed: Timeout (>60.0s) from pytest-timeout.", "timeout after 60.0 s"),
-        ("x\nE       assert 200 == 403\nE        +  where", "answered 200 instead of 403"),
+        ("x\nE       assert 200 == 403\nE        +  where", "returned 200 instead of 403"),
         ("", "no word"),
     ],
 )

@@ -54,17 +54,17 @@ def test_stores_are_named_with_keys_and_processes() -> None:
     ("arguments", "message"),
     [
         (["--target", "a=http://x"], "is not NAME=URL,ACCESS_KEY,SECRET_KEY"),
-        (["--target", "a=https://x,k,s"], "speaks no TLS"),
+        (["--target", "a=https://x,k,s"], "does not support TLS"),
         (["--peer", f"rucket={HERE},k,s"], "same name"),
-        (["--pid", "other=1"], "no --target or --peer"),
+        (["--pid", "other=1"], "not the name of a --target or --peer"),
         (["--pid", "rucket=me"], "is not NAME=PID"),
-        (["--sizes", "1KiB,huge"], "no size"),
-        (["--sizes", "1GiB"], "no size"),
-        (["--rounds", "0"], "not within"),
-        (["--seconds", "1e9"], "not within"),
-        (["--seconds", "soon"], "no number"),
-        (["--listed", "1000,1500"], "no multiple of 1000"),
-        (["--listed", "0"], "no multiple of 1000"),
+        (["--sizes", "1KiB,huge"], "not a size"),
+        (["--sizes", "1GiB"], "not a size"),
+        (["--rounds", "0"], "not between"),
+        (["--seconds", "1e9"], "not between"),
+        (["--seconds", "soon"], "not a number"),
+        (["--listed", "1000,1500"], "not a multiple of 1000"),
+        (["--listed", "0"], "not a multiple of 1000"),
     ],
 )
 def test_wrong_arguments_are_explained(
@@ -89,7 +89,7 @@ def test_sizes_are_read(text: str, size: int) -> None:
 @pytest.mark.parametrize("text", ["", "0", "-1", "65MiB", "1kb", "KiB"])
 def test_what_is_no_size_is_refused(text: str) -> None:
     """Nothing, too much, and other units."""
-    with pytest.raises(ValueError, match=r"no size|not within"):
+    with pytest.raises(ValueError, match=r"not a size|not between"):
         parse_size(text)
 
 

@@ -76,9 +76,9 @@ def test_aims_that_are_missed_are_marked(tmp_path: Path) -> None:
         "PUT MinIO 4 100 100 100 100 100 - 1.25",
     ]
     page = " ".join((tmp_path / "new" / "index.html").read_text().split())
-    assert "p99 doubles, or more, while a lost node is replaced" in page
+    assert "p99 latency at least doubles while a lost node is replaced" in page
     assert "when a follower dies" in page
-    assert "PUT: answered in time" in page
+    assert "PUT: requests completed within a given time" in page
     data = json.loads((tmp_path / "new" / "cluster.json").read_text())
     assert data["losses"][0]["whole_after_s"] == 5.0
 
@@ -119,7 +119,7 @@ def test_what_a_node_lacks_is_read_from_its_metrics() -> None:
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
-        (["--repair-mib", "1000000000"], "fewer --repair-mib"),
+        (["--repair-mib", "1000000000"], "reduce --repair-mib"),
         (["--members", "2"], "argument --members"),
         (["--minio", "/nowhere/minio"], "--minio /nowhere/minio"),
     ],

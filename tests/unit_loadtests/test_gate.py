@@ -69,7 +69,7 @@ def test_what_is_no_baseline_is_refused(tmp_path: Path, text: str) -> None:
 
     with pytest.raises(EndpointError, match=r"baseline\.json is"):
         read_baseline(path)
-    with pytest.raises(EndpointError, match="is no baseline"):
+    with pytest.raises(EndpointError, match="is not a valid baseline"):
         read_baseline(tmp_path / "missing.json")
 
 

@@ -152,8 +152,8 @@ def test_a_machine_without_cgroups_is_told_why(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
-        (["--nodes", "2"], "3 nodes at least"),
-        (["--cores", "0"], "not within"),
+        (["--nodes", "2"], "at least 3 nodes"),
+        (["--cores", "0"], "not between"),
         (["--nodes", "1000"], "fewer --nodes"),
     ],
 )

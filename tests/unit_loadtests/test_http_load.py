@@ -137,8 +137,8 @@ def test_unit_of_several_requests_is_finished_and_timed_as_one(endpoint: Endpoin
     ("wrong", "message"),
     [
         (request("GET", "/missing"), "status 404: .*not there"),
-        (request("GET", "/", expected_size=7), "bytes came, 7 expected"),
-        (request("GET", "/closed"), "closed before the answer was complete"),
+        (request("GET", "/", expected_size=7), "bytes, expected 7"),
+        (request("GET", "/closed"), "closed before the response was complete"),
     ],
     ids=["status", "size", "cut"],
 )

@@ -121,7 +121,7 @@ def test_an_object_of_another_size_ends_the_run() -> None:
     with region() as (server, store), Readers(store, "p", 4, {}) as readers:
         server.kept[f"/b/{object_key('p', 0)}"] = b"now"
         readers.look_for(0, 0.0)
-        with pytest.raises(LoadError, match="3 bytes came, 4 expected"):
+        with pytest.raises(LoadError, match="received 3 bytes, expected 4"):
             readers.await_all(20)
 
 

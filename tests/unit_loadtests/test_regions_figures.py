@@ -126,7 +126,7 @@ def test_the_report_has_every_figure_and_says_how_it_was_taken() -> None:
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
-        (["--minio", "minio"], "--minio and --mc go together"),
+        (["--minio", "minio"], "--minio and --mc must be used together"),
         (["--rates", "100,0"], "argument --rates"),
         (["--away-objects", "1000001"], "at most 1,000,000"),
     ],

@@ -99,6 +99,9 @@ def test_limits_stand_below_the_table_when_they_were_measured() -> None:
 
     assert "| GET | nginx | 4,000 | 10,000 | 0.40 (0.30..0.50) | 0.3 |" in page
     assert "| 0.40 (0.30..0.50) | 0.6, missed |" in page
-    assert "- GET 1 KiB: 50.0 µs of the client's own, so 20,000 a second at most;" in page
-    assert "No ratio can exceed 5.0 to other. It spends them on 30% recv_into." in page
-    assert "Against what" not in to_markdown(REPORT)
+    assert (
+        "- GET 1 KiB: the client uses 50.0 µs of CPU time per request, "
+        "which allows at most 20,000 requests per second."
+    ) in page
+    assert "No ratio can exceed 5.0 to other. The client spends this time in 30% recv_into." in page
+    assert "Compared with the machine" not in to_markdown(REPORT)

@@ -62,7 +62,7 @@ def test_a_request_that_costs_more_than_it_may_is_named(tmp_path: Path) -> None:
 
     assert not exceeded({"GET": {"messages": 3, "calls": 25}}, read_limits(limits), 0.25)
     assert exceeded({"GET": {"messages": 4, "calls": 25}}, read_limits(limits), 0.25) == [
-        "GET: 4.0 messages, and it was 2.0"
+        "GET: 4.0 messages, but the budget is 2.0"
     ]
 
 

@@ -40,12 +40,12 @@ def test_users_of_each_kind_find_every_byte_as_they_wrote_it(tmp_path: Path, pro
         *("run", profile, *shape, "--thresholds", str(limits), "--report", str(report))
     )
     assert ended.returncode == 0, ended.stdout + ended.stderr
-    assert "all thresholds kept" in ended.stdout
+    assert "all thresholds met" in ended.stdout
     kept = json.loads((report / "results.json").read_text())
     assert kept["samples"][-1]["cpu_s"] > 0
     assert all(0 <= sample["at_s"] <= kept["duration_s"] for sample in kept["samples"])
     assert max(count for _, count in kept["users"]) == 4
-    assert "all bytes were right" in (report / "index.html").read_text()
+    assert "all bytes matched" in (report / "index.html").read_text()
 
 
 def test_a_missed_threshold_decides_the_exit_code(tmp_path: Path) -> None:

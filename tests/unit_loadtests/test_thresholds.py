@@ -68,7 +68,7 @@ def test_a_file_of_thresholds_is_read(tmp_path: Path) -> None:
         ("[", "is not TOML"),
         ("[operation.GetObject]", "has a table operation"),
         ("[operations]\nGetObject = 3", "is not a table"),
-        ("[total]\np98_ms_max = 3", "has no p98_ms_max"),
+        ("[total]\np98_ms_max = 3", "has no threshold p98_ms_max"),
         ("[total]\np99_ms_max = '3'", "is not a number"),
         ("[total]\np99_ms_max = true", "is not a number"),
         ("[total]\np99_ms_max = -1", "is not a number"),
@@ -113,7 +113,7 @@ def test_a_run_is_read_back_as_it_was_written(tmp_path: Path) -> None:
     with pytest.raises(LoadTestError, match="there is no run"):
         read_outcome(tmp_path / "nowhere")
     (tmp_path / "results.json").write_text("{}")
-    with pytest.raises(LoadTestError, match="isn't a run"):
+    with pytest.raises(LoadTestError, match="is not a valid load test result"):
         read_outcome(tmp_path)
 
 

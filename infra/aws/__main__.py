@@ -53,7 +53,7 @@ def _host(url: str) -> str:
     if host is None:
         raise TopologyError(
             "regions[0].settings.server.public_url",
-            f"{url!r} is no URL, such as https://s3.example.com",
+            f"{url!r} is not a URL. Use a value such as https://s3.example.com",
         )
     return host
 
@@ -65,12 +65,15 @@ def deploy(topology: Topology, settings: AwsSettings) -> None:
         TopologyError: This program cannot deploy the topology.
     """
     if len(topology.regions) != 1 or not topology.hosts:
-        raise TopologyError("regions", "this program makes one region, with substrate: hosts")
+        raise TopologyError(
+            "regions", "this program creates exactly one region, with substrate: hosts"
+        )
     if topology.endpoint_port is not None:
-        raise TopologyError("endpoint", "is the load balancer here; leave it out")
+        raise TopologyError("endpoint", "is the load balancer in this program. Remove the field.")
     if topology.monitoring is not None and topology.monitoring.host is None:
         raise TopologyError(
-            "monitoring.host", "is missing: which host watches the others, by private addresses?"
+            "monitoring.host",
+            "is missing. Name the host that monitors the nodes over their private addresses.",
         )
     (region,) = topology.regions
     for position, node in enumerate(region.nodes):
@@ -78,18 +81,19 @@ def deploy(topology: Topology, settings: AwsSettings) -> None:
             raise TopologyError(
                 f"regions[0].nodes[{position}].devices",
                 f"has {len(node.devices)} devices, but this program creates one EBS volume for "
-                "each node; declare one device and raise disk_gib",
+                "each node, so declare one device and raise disk_gib",
             )
     with_nodes = {node.host for node in region.nodes}
     if topology.monitoring is not None and topology.monitoring.host not in with_nodes:
         raise TopologyError(
-            "monitoring.host", "has no node, and so no machine here; name a host that has one"
+            "monitoring.host",
+            "has no node, so this program creates no machine for it. Name a host that runs a node.",
         )
     public_url = region.settings.get("server", {}).get("public_url")
     if settings.certificate is not None and public_url is None:
         raise TopologyError(
             "regions[0].settings.server.public_url",
-            "is missing: the URL that the certificate is for",
+            "is missing. Set it to the URL that the certificate is valid for.",
         )
     keeps_data = topology.data is DataRemoval.KEEP
     zones = [zone_of(host) for host in topology.hosts]

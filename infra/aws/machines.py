@@ -36,7 +36,8 @@ def zone_of(host: Host) -> str:
     zone = places.get("zone", "")
     if not re.fullmatch(r"[a-z0-9-]+[a-z]", zone):
         raise TopologyError(
-            f"hosts.{host.name}.location", "names no zone of AWS, such as zone=eu-central-1a"
+            f"hosts.{host.name}.location",
+            "does not name an AWS availability zone, such as zone=eu-central-1a",
         )
     return zone
 
@@ -58,8 +59,8 @@ def create_machine(
     if not _MOUNT_POINT.fullmatch(mount_point):
         raise TopologyError(
             f"hosts.{host.name}",
-            f"its node's device has to be where a disk can be mounted, such "
-            f"as /mnt/rucket, not {mount_point!r}",
+            "the node's device must be a path at which a disk can be mounted, such as "
+            f"/mnt/rucket, not {mount_point!r}",
         )
     zone = zone_of(host)
     disk = aws.ebs.Volume(

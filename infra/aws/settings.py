@@ -54,7 +54,7 @@ class AwsSettings(BaseModel, extra="forbid", frozen=True):
     @classmethod
     def _check_public_key(cls, value: str) -> str:
         if not _PUBLIC_KEY.fullmatch(value):
-            raise ValueError("must be a public key, as ~/.ssh/id_ed25519.pub has one")
+            raise ValueError("must be a public key, such as the content of ~/.ssh/id_ed25519.pub")
         return value
 
     @field_validator("on_call")
@@ -63,7 +63,7 @@ class AwsSettings(BaseModel, extra="forbid", frozen=True):
         for principal in value:
             if not _PRINCIPAL.fullmatch(principal):
                 raise ValueError(
-                    f"{principal!r} is no ARN of a user or role, such as "
+                    f"{principal!r} is not the ARN of a user or role, such as "
                     "arn:aws:iam::123456789012:role/operators"
                 )
         return value

@@ -50,14 +50,17 @@ def run_command(parser: argparse.ArgumentParser, arguments: Sequence[str] | None
         _tell(f"error: {error}")
         return ExitCode.UNJUDGED
     except KeyboardInterrupt:
-        _tell("interrupted: everything is put right, no report was written")
+        _tell("interrupted: cleanup is complete, and no report was written")
         return ExitCode.INTERRUPTED
     except OSError as error:
-        _tell(f"error: this machine refused: {error}")
+        _tell(f"error: an operating system call failed: {error}")
         return ExitCode.UNJUDGED
     except Exception:  # noqa: BLE001 -- Python's exit code 1 would look like a failed check
         traceback.print_exc()
-        _tell("error: the kit itself has failed, see above; nothing was judged")
+        _tell(
+            "error: the test harness itself has failed, so there is no verdict. See the "
+            "traceback above."
+        )
         return ExitCode.UNJUDGED
     finally:
         for number, handler in before.items():
@@ -89,19 +92,19 @@ def positive(text: str) -> int:
     """Parse an option value as a positive integer."""
     number = int(text)
     if number < 1:
-        raise argparse.ArgumentTypeError("at least 1")
+        raise argparse.ArgumentTypeError("must be at least 1")
     return number
 
 
 def _interrupt(*_: object) -> NoReturn:
     for number in _SIGNALS:
         signal.signal(number, _already_interrupted)
-    _tell("interrupted: putting everything right …")
+    _tell("interrupted: cleaning up …")
     raise KeyboardInterrupt
 
 
 def _already_interrupted(*_: object) -> None:
-    _tell("still putting everything right …")
+    _tell("still cleaning up …")
 
 
 def _tell(line: str) -> None:

@@ -85,8 +85,8 @@ class PortInUse(SubstrateError):
 
     def __init__(self, address: str, port: int, holder: str) -> None:
         super().__init__(
-            f"port {port} on {address} is in use by {holder}; "
-            f"stop it, or give the node another port in the stack file"
+            f"port {port} on {address} is in use by {holder}. Stop that process, or give the node "
+            "another port in the stack file."
         )
         self.port = port
         self.holder = holder
@@ -126,8 +126,8 @@ class EngineUnavailable(PlatformError):
 
     def __init__(self, address: str, reason: str) -> None:
         super().__init__(
-            f"no container engine answers at {address}: {reason}\n"
-            f"  start Docker (or a service that speaks its API), or say where it is: DOCKER_HOST"
+            f"no container engine responds at {address}: {reason}\n  Start Docker or a "
+            "Docker-compatible service, or set DOCKER_HOST to its address."
         )
 
 

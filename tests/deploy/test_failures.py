@@ -72,7 +72,7 @@ def test_an_interrupted_up_can_be_repeated(project: Project) -> None:
     again = project.run("up", extra=slow)
 
     assert "its lock is removed" in repeated.err
-    assert "operations are begun again" in repeated.err
+    assert "operations are restarted" in repeated.err
     assert "stack test is up" in repeated.out
     assert started == {project.pid("eu", "eu-1"), project.pid("us", "us-1")}
     assert "up already" in again.out

@@ -234,7 +234,7 @@ def test_peer_keys_are_rotated_while_clients_write(project: Project) -> None:
     _put(clients, "afterwards", b"miaow")
 
     assert "peer key" in refused
-    assert refused.count("goes on as it was") == 2
+    assert refused.count("was left unchanged") == 2
     state = project.state / "pulumi/state/.pulumi/stacks/rucket" / f"{STACK}.json"
     assert not any(key in text for text in (*said, refused, state.read_text()))
 

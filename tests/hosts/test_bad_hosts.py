@@ -68,9 +68,9 @@ def test_an_unknown_key_is_refused_with_a_command_that_accepts_it(
 
     refused = terminal.type("make up", expect=FAILED).err
 
-    assert f"host host-eu-2 ({address}): its key isn't known here" in refused
+    assert f"host host-eu-2 ({address}): the SSH host key is unknown" in refused
     assert address not in machines.known_hosts.read_text()
-    accepting = re.findall(r"accept it, once: (.* true)", refused)[0]
+    accepting = re.findall(r"accept it once: (.* true)", refused)[0]
     terminal.type(f"SSH_ASKPASS={person} SSH_ASKPASS_REQUIRE=force {accepting}")
     terminal.type("make up")
 
@@ -89,8 +89,8 @@ def test_a_changed_key_is_refused_with_a_command_that_forgets_the_old_one(
 
     refused = deployment.terminal.type("make up", expect=FAILED).err
 
-    assert f"host host-eu-3 ({address}): its key is another one than before" in refused
-    forgetting = re.findall(r"forget the old one: (.*)", refused)[0]
+    assert f"host host-eu-3 ({address}): the SSH host key has changed" in refused
+    forgetting = re.findall(r"remove the old key: (.*)", refused)[0]
     deployment.terminal.type(f"{forgetting} -f {machines.known_hosts}")
     assert machines.known_hosts.read_text() == known
 
@@ -106,7 +106,7 @@ def test_a_blocked_port_is_named_by_both_ends(deployment: Deployment) -> None:
     deployment.machines.run(address, f"iptables -w -D {rule}")
     (told,) = set(re.findall(r"host \S+ can't reach .*", refused))
     assert told.startswith(f"host host-eu-2 can't reach host spare at {address} port 9002 ")
-    assert told.endswith("open it between them")
+    assert told.endswith("Open the port between these hosts.")
     assert not _has_rucket(deployment, address)
 
 
@@ -118,7 +118,7 @@ def test_a_full_disk_is_named_before_anything_changes(deployment: Deployment) ->
     refused = deployment.terminal.type("make up", expect=FAILED).err
 
     deployment.machines.run(address, f"rm {DISK}/other")
-    lack = f"{DISK}/rucket has 900 MiB free, and takes 1024; make room"
+    lack = f"{DISK}/rucket has 900 MiB free, but needs 1024 MiB. Free some space"
     assert f"host spare ({address}): {lack}" in refused
     assert not _has_rucket(deployment, address)
 
@@ -156,7 +156,7 @@ def test_a_host_is_reached_through_a_jump_host(deployment: Deployment) -> None:
 
         deployment.terminal.type("make up")
 
-        assert f"host host-eu-3 ({address}): it lets nobody in" in refused
+        assert f"host host-eu-3 ({address}): the SSH login was denied" in refused
         assert deployment.running_count() == len(NAMES)
     finally:
         deployment.terminal.type(f"ssh -F FILE -J {bastion} {address} mv {keys}.before {keys}")

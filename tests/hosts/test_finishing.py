@@ -28,7 +28,7 @@ def test_an_upgrade_that_is_finished_has_no_way_back(tmp_path: Path) -> None:
         assert "eu: the upgrade is finished" in told
         before = deployment.pids()
         refused = terminal.type("make rollback STACK=hosts", expect=FAILED).err
-        assert "what is left is a backup" in refused
+        assert "restore a backup from before the upgrade" in refused
         assert deployment.pids() == before
         clients = deployment.clients()
         create_bucket(clients[0], "photos")

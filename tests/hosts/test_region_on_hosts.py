@@ -104,7 +104,7 @@ def test_a_silent_host_is_named_before_anything_changes(deployment: Deployment) 
 
     refused = deployment.terminal.type("make up", expect=FAILED).err
 
-    assert f"host host-eu-3 ({address}): it can't be reached" in refused
+    assert f"host host-eu-3 ({address}): the host can't be reached" in refused
     assert "nothing was changed" in refused
     refused = deployment.terminal.type("make reboot STACK=hosts", expect=FAILED).err
     assert "host host-eu-1 wasn't rebooted: eu-3 isn't ready" in refused

@@ -160,7 +160,7 @@ def test_an_up_that_is_interrupted_is_run_again(team: Team) -> None:
         go_on()
         said, _ = first.communicate()
 
-    assert "interrupted; run it again to go on" in said
+    assert "interrupted. Run the command again to continue." in said
     assert "Traceback" not in said
     assert is_one_store(clients[:2], _BUCKET)
     team.deployment.terminal.type("make up")

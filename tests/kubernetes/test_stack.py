@@ -115,7 +115,7 @@ def test_an_upgrade_that_fails_stops_at_one_pod_of_one_region(
     refused = shell.type("make up", expect=2).err
 
     assert "-2 isn't ready:" in refused
-    assert "goes on as it was" in refused
+    assert "was left unchanged" in refused
     assert _images().count(missing) == 1
     project.declare({**topology, "image": missing})
     shell.type("make rollback STACK=kubernetes")

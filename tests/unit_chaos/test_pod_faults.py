@@ -25,5 +25,5 @@ def test_the_size_of_a_volume_is_read_as_kubernetes_writes_it() -> None:
     sizes = {"5Gi": 5 << 30, "100G": 10**11, "1536Mi": 3 << 29, "4k": 4000, "4096": 4096}
 
     assert {text: bytes_of(text) for text in sizes} == sizes
-    with pytest.raises(SubstrateError, match="can't be read"):
+    with pytest.raises(SubstrateError, match="cannot parse the size"):
         bytes_of("1e9")

@@ -233,7 +233,7 @@ def test_clients_have_one_address_that_leads_to_all_nodes() -> None:
         ({"ssh_public_key": ""}, "rucket:aws.ssh_public_key: must be a public key"),
         ({"operators": ["me"]}, "rucket:aws.operators.0: "),
         ({"clients": []}, "rucket:aws.clients: "),
-        ({"on_call": ["*"]}, "rucket:aws.on_call: '*' is no ARN of a user or role"),
+        ({"on_call": ["*"]}, "rucket:aws.on_call: '*' is not the ARN of a user or role"),
         ({"disks": 2}, "rucket:aws.disks: "),
     ],
 )
@@ -281,7 +281,7 @@ def test_a_wrong_setting_is_told_by_its_place(
                 "hosts": [{"name": "a"}],
                 "regions": [{"name": "eu", "nodes": [{"name": "eu-1", "host": "a"}]}],
             },
-            "hosts.a.location: names no zone of AWS",
+            "hosts.a.location: does not name an AWS availability zone",
         ),
     ],
 )

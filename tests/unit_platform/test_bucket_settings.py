@@ -50,24 +50,24 @@ TAGGED = {"Tag": {"Key": "a", "Value": "b"}}
 SMALL = {"Prefix": "a", "ObjectSizeLessThan": 9}
 
 REFUSED_BY_S3 = [
-    (policy(Action="s3:GetObjct"), f"{STATEMENT}.Action", "no action of S3"),
+    (policy(Action="s3:GetObjct"), f"{STATEMENT}.Action", "not an S3 action"),
     (policy(Resource="arn:aws:s3:::other/*"), f"{STATEMENT}.Resource", "not in this bucket"),
     (policy(Principal={"AWS": "alice"}), f"{STATEMENT}.Principal.AWS", "CanonicalUser: user/NAME"),
     (policy(Principal=None), f"{STATEMENT}.Principal", "is missing"),
-    (policy(NotPrincipal="*"), f"{STATEMENT}.NotPrincipal", "stands beside"),
+    (policy(NotPrincipal="*"), f"{STATEMENT}.NotPrincipal", "cannot be combined with"),
     (policy(Effect="allow"), f"{STATEMENT}.Effect", "must be Allow or Deny"),
     (policy(Efect="Allow"), f"{STATEMENT}.Efect", "not known"),
     (policy(Condition={"Bool": {}}), f"{STATEMENT}.Condition.Bool", "not empty"),
     (
         policy(Condition={"StringEqual": {"aws:username": "a"}}),
         f"{STATEMENT}.Condition.StringEqual",
-        "no operator",
+        "not a condition operator",
     ),
-    (rule(Expiration=None), RULE, "does nothing"),
+    (rule(Expiration=None), RULE, "has no action"),
     (rule(Expiration={"Days": 0}), f"{RULE}.Expiration.Days", "1 or more"),
     (rule(Expiration={"Days": 1, "Date": "2040-01-01"}), f"{RULE}.Expiration", "exactly one"),
     (rule(Expiration={"Date": "2040-01-01T08:00:00Z"}), f"{RULE}.Expiration.Date", "midnight"),
-    (rule(Prefix="a"), f"{RULE}.Prefix", "beside Filter"),
+    (rule(Prefix="a"), f"{RULE}.Prefix", "combined with Filter"),
     (rule(Transitions=[{"Days": 1}]), f"{RULE}.Transitions[0].StorageClass", "STANDARD_IA"),
     (
         rule(Expiration=None, NoncurrentVersionExpiration={}),
@@ -78,12 +78,12 @@ REFUSED_BY_S3 = [
     (
         rule(Filter=TAGGED, AbortIncompleteMultipartUpload={"DaysAfterInitiation": 1}),
         f"{RULE}.AbortIncompleteMultipartUpload",
-        "Prefix alone",
+        "only a Prefix",
     ),
     (
         rule(Filter={"And": SMALL}, Expiration={"ExpiredObjectDeleteMarker": True}),
         f"{RULE}.Expiration.ExpiredObjectDeleteMarker",
-        "Prefix alone",
+        "only a Prefix",
     ),
     (cors(AllowedMethods=["FETCH"]), "cors.CORSRules[0].AllowedMethods[0]", "GET, PUT"),
     (cors(AllowedOrigins=["*.*"]), "cors.CORSRules[0].AllowedOrigins[0]", "1 '*'"),
@@ -99,7 +99,7 @@ REFUSED_BY_S3 = [
     (
         website(RedirectAllRequestsTo={"HostName": "example.com"}),
         "website.RedirectAllRequestsTo",
-        "no room",
+        "cannot be combined with other",
     ),
     (
         website(RoutingRules=[{"Redirect": {"HttpRedirectCode": "200"}}]),
@@ -112,7 +112,7 @@ REFUSED_BY_S3 = [
         "website.RoutingRules[0].Condition",
         "not be empty",
     ),
-    ({"tags": {"aws:x": "1"}}, "tags.aws:x", "S3's own"),
+    ({"tags": {"aws:x": "1"}}, "tags.aws:x", "reserved by S3"),
     ({"tags": {"k": "v" * 257}}, "tags.k", "256"),
 ]
 """What a stack file may not have, each with its place; the server refuses it as well."""
@@ -127,7 +127,7 @@ REFUSED_BY_S3 = [
         ({"acl": "public"}, "acl", "public-read"),
         ({"tags": {"cost": 42}}, "tags.cost", "in quotes"),
         ({"cors": ["GET"]}, "cors", "must be a mapping"),
-        ({"cors": {"Rules": []}}, "cors.Rules", "known are CORSRules"),
+        ({"cors": {"Rules": []}}, "cors.Rules", "known keys are CORSRules"),
         ({"cors": {"CORSRules": {}}}, "cors.CORSRules", "must be a list"),
         (rule(Status="On"), f"{RULE}.Status", "Enabled, Disabled"),
         (rule(Status=None), f"{RULE}.Status", "is missing"),
@@ -148,7 +148,7 @@ REFUSED_BY_S3 = [
             "versioning",
             "object_lock",
         ),
-        ({"acl": "public-read", "ownership": "BucketOwnerEnforced"}, "acl", "there are no ACLs"),
+        ({"acl": "public-read", "ownership": "BucketOwnerEnforced"}, "acl", "ACLs are disabled"),
         (
             {"acl": "public-read", "public_access_block": {"BlockPublicAcls": True}},
             "acl",

@@ -128,9 +128,11 @@ def test_a_given_certificate_is_shown_by_all_nodes(tmp_path: Path) -> None:
     assert found is not None
     assert KIND.diff(found.state, fit) == {}
     wrong = KIND.check(inputs(**given_one))["given_certificate"]
-    assert wrong == "isn't for 10.0.0.1, where clients reach a node, but for 127.0.0.1"
+    assert wrong == (
+        "is not valid for 10.0.0.1, which clients use to reach a node. It is valid for 127.0.0.1"
+    )
     other_key = authority.make_authority("other").key
-    assert "another key" in KIND.check({**fit, "given_key": other_key})["given_certificate"]
+    assert "does not match" in KIND.check({**fit, "given_key": other_key})["given_certificate"]
 
 
 def test_a_stack_file_names_files_or_has_the_texts(tmp_path: Path) -> None:
@@ -153,7 +155,7 @@ def test_a_stack_file_names_files_or_has_the_texts(tmp_path: Path) -> None:
     [
         ({"certificate": "-----BEGIN X"}, {}, "tls.key", "is missing"),
         ({"certificate": "/no/such/file"}, {}, "tls.certificate", "can't be read"),
-        ({"authority": "-----BEGIN X"}, {}, "tls.authority", "vouches for a certificate"),
+        ({"authority": "-----BEGIN X"}, {}, "tls.authority", "is the CA of a certificate"),
         ({"names": ["a b"]}, {}, "tls.names[0]", "is not an address or a name"),
         ({"name": "a"}, {}, "tls.name", "is not known here"),
         ({}, {"substrate": "containers"}, "tls", "in front of the containers"),

@@ -41,7 +41,7 @@ def stumble(_: argparse.Namespace) -> int:
         (lambda _: 1, ExitCode.FAILED, ""),
         (refuse, ExitCode.UNJUDGED, "error: nobody is there"),
         (run_out_of_disk, ExitCode.UNJUDGED, "No space left on device"),
-        (stumble, ExitCode.UNJUDGED, "the kit itself has failed"),
+        (stumble, ExitCode.UNJUDGED, "the test harness itself has failed"),
     ],
 )
 def test_a_pipeline_learns_whether_it_was_judged(

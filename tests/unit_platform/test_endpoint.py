@@ -82,5 +82,5 @@ def test_an_endpoint_that_cannot_be_says_why(inputs: dict[str, Any]) -> None:
         pytest.raises(PortInUse, match=f"process {os.getpid()}"),
     ):
         KIND.create(inputs)
-    with pytest.raises(ResourceRefused, match="declare it"):
+    with pytest.raises(ResourceRefused, match="Declare it"):
         KIND.read(inputs["directory"], {}, {})

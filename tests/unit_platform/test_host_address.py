@@ -75,7 +75,7 @@ def test_a_preview_goes_on_without_the_addresses_and_says_so() -> None:
     answer = told("preview")
 
     assert answer["said"] == [
-        "hosts a, b, c have no address yet: `up` makes them, and then checks them"
+        "hosts a, b, c have no address yet: `up` creates them and then checks them"
     ]
     given = answer["given"]
     kinds = {
@@ -158,5 +158,5 @@ def test_a_declared_key_is_the_only_one_that_a_host_may_have(
     assert "HostKeyAlias=rucket-host" in arguments
 
     ssh(monkeypatch, tmp_path, "echo 'Host key verification failed.' >&2; exit 255")
-    with pytest.raises(HostKeyUnknown, match="another machine answers there"):
+    with pytest.raises(HostKeyUnknown, match="another machine may be using this address"):
         call(host, messages.CONNECT, {"addresses": []})

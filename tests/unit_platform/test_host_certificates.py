@@ -119,7 +119,10 @@ def test_a_node_that_is_not_ready_needs_no_turn(server: Server) -> None:
 
 @pytest.mark.parametrize(
     ("fault", "reason"),
-    [("reads_again", "didn't show the new one"), ("bears_renewal", "wasn't ready with the new")],
+    [
+        ("reads_again", "did not serve the new certificate"),
+        ("bears_renewal", "was not ready with the new"),
+    ],
 )
 def test_a_node_that_is_not_well_gets_its_certificate_back(
     server: Server, fault: str, reason: str
@@ -135,7 +138,7 @@ def test_a_node_that_is_not_well_gets_its_certificate_back(
 
 def test_a_pair_that_can_not_be_used_does_not_stay(server: Server) -> None:
     """The server would go on with the one before, and fail at its next start."""
-    with pytest.raises(Refused, match="can't be used there"):
+    with pytest.raises(Refused, match="can't be used on the host"):
         certify(Identity(NEW.certificate, OLD.key))
 
     assert server.has() == OLD
@@ -179,4 +182,4 @@ def test_no_other_node_gets_a_certificate_that_one_was_not_well_with(
 
     assert turns.read_text() == "turn\n"
     assert sum("it is not well" in reason for reason in reasons) == 1
-    assert sum("goes on as it was" in reason for reason in reasons) == 2
+    assert sum("was left unchanged" in reason for reason in reasons) == 2

@@ -110,9 +110,9 @@ def test_a_host_that_cannot_be_broken_says_why(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     """With its name."""
-    ssh(monkeypatch, tmp_path, refused="it can't be cut off without nftables")
+    ssh(monkeypatch, tmp_path, refused="the host can't be cut off without nftables")
 
-    with pytest.raises(FaultError, match=r"host a \(10\.0\.0\.1\): it can't be cut off"):
+    with pytest.raises(FaultError, match=r"host a \(10\.0\.0\.1\): the host can't be cut off"):
         host().harm(HostFault.CUT_OFF)
 
 

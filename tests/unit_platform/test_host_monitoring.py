@@ -146,7 +146,7 @@ def test_services_of_a_host_are_started_once_and_taken_away(
     unit = (tmp_path / "rucket-prometheus.service").read_text()
     assert 'sh -c "--flag=a b"\n' in unit
     assert (tmp_path / "etc/prometheus/below/settings").read_text() == "text"
-    with pytest.raises(Refused, match="watches stack test already"):
+    with pytest.raises(Refused, match="already monitors stack test"):
         services.start({**request, "stack": "other"})
     services.remove({"stack": "test", "names": ["prometheus", "grafana"], "delete_data": True})
     assert systemd.active == set()

@@ -56,7 +56,7 @@ def test_nodes_on_hosts_need_no_ports() -> None:
     [
         (declared([], "a"), "hosts", "declare the machines"),
         (declared(HOSTS, "c"), "regions[0].nodes[0].host", "there is no 'c'"),
-        (declared(HOSTS, "a", "a"), "regions[1].nodes[0].host", "a host has one"),
+        (declared(HOSTS, "a", "a"), "regions[1].nodes[0].host", "a host can run only one"),
         (
             declared([*HOSTS, {"name": "c", "address": "10.0.0.1"}], "a"),
             "hosts[2].address",
@@ -76,7 +76,7 @@ def test_nodes_on_hosts_need_no_ports() -> None:
         (
             declared(HOSTS, "a", endpoint={"port": 9008, "hosts": ["b"]}),
             "endpoint.hosts[0]",
-            "no host with a node",
+            "not a host with a node",
         ),
         (
             declared(HOSTS, "a", endpoint={"port": 9001, "hosts": ["a"]}),
@@ -152,12 +152,12 @@ def test_fit_hosts_lack_nothing() -> None:
 @pytest.mark.parametrize(
     ("changes", "problem"),
     [
-        ({"machine": "riscv64"}, "its processor is riscv64"),
+        ({"machine": "riscv64"}, "the processor architecture is riscv64"),
         ({"libc": "glibc 2.17"}, "glibc 2.28 or newer"),
         ({"libc": ""}, "glibc 2.28 or newer"),
         ({"has_systemd": False}, "systemd"),
         ({"taken_ports": [9000]}, "port 9000 is in use"),
-        ({"clock_s": NOW_S + 3600}, "ahead of that of others"),
+        ({"clock_s": NOW_S + 3600}, "ahead of the clocks of the other hosts"),
         ({"boot_id": "us-a"}, "are the same machine"),
         (
             {"free_bytes": {"/opt/rucket": GIBIBYTE, "/var/lib/rucket": 0}},
@@ -165,7 +165,7 @@ def test_fit_hosts_lack_nothing() -> None:
         ),
         (
             {"owner": {"stack": "other", "region": "eu", "node": "eu-7"}},
-            "it has node eu/eu-7 of stack other",
+            "the host has node eu/eu-7 of stack other",
         ),
     ],
 )
@@ -223,7 +223,7 @@ def test_a_host_is_asked_by_standard_input_alone(
     [
         ("Host key verification failed.", "ssh -o StrictHostKeyChecking=ask"),
         ("WARNING: REMOTE HOST IDENTIFICATION HAS CHANGED!", "ssh-keygen -R 10.0.0.1"),
-        ("me@10.0.0.1: Permission denied (publickey).", "it lets nobody in"),
+        ("me@10.0.0.1: Permission denied (publickey).", "the SSH login was denied"),
         ("ssh: connect to host 10.0.0.1 port 22: No route to host", "can't be reached"),
     ],
 )

@@ -315,7 +315,7 @@ def test_a_region_in_kubernetes_stays_while_others_lack_something(
         leaving()
     (helm / "kubectl_answer").write_text("echo 'no such host' >&2; exit 1\n")
     (helm / "answer").write_text("""echo '{"info": {"status": "deployed"}}'\n""")
-    with pytest.raises(ResourceRefused, match=r"can't be asked .*no such host.*LOST_REGIONS=us"):
+    with pytest.raises(ResourceRefused, match=r"cannot be read .*no such host.*LOST_REGIONS=us"):
         leaving()
     monkeypatch.setenv("RUCKET_LOST_REGIONS", "us")
 

@@ -51,7 +51,7 @@ def test_repair_that_has_stalled_ends_the_wait(
     cluster = ScriptedCluster(tmp_path)
     cluster.verdicts, cluster.missing = [False], [9]
 
-    with pytest.raises(SubstrateError, match="goes on as it was"):
+    with pytest.raises(SubstrateError, match="was left unchanged"):
         _restart(cluster)
 
 

@@ -259,7 +259,7 @@ def test_given_credentials_are_used_and_need_both_halves(tmp_path: Path) -> None
 
     assert (made["access_key_id"], made["secret_access_key"]) == ("me", "mine")
     assert kind.check({"given_access_key_id": "me"}) == {
-        "given_access_key_id": "give both halves, or none"
+        "given_access_key_id": "set both the access key id and the secret access key, or neither"
     }
 
 

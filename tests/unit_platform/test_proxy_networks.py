@@ -121,7 +121,7 @@ def test_a_host_with_a_name_is_known_by_the_addresses_of_that(
     found = proxy_settings(REGION, replace(hosts, endpoint_hosts=("a",)))
 
     assert found == {"proxy_networks": ["192.0.2.1", "2001:db8::1"]}
-    with pytest.raises(TopologyError, match=r"no address of b\.example .* by its IP address"):
+    with pytest.raises(TopologyError, match=r"cannot resolve b\.example .* by its IP address"):
         proxy_settings(REGION, replace(hosts, endpoint_hosts=("b",)))
 
 

@@ -186,7 +186,9 @@ def test_regions_do_not_all_leave_at_once(tmp_path: Path) -> None:
     with answering(status(other())) as endpoint:
         write_settings(tmp_path / "eu", endpoint, **GEO)
 
-        with pytest.raises(ResourceRefused, match=r"none of these stays.*RUCKET_LOST_REGIONS=eu"):
+        with pytest.raises(
+            ResourceRefused, match=r"none of its peer regions remains.*RUCKET_LOST_REGIONS=eu"
+        ):
             kind.update(resource_id, made, declared(tmp_path, "ap=ap-south-1"))
 
 
@@ -194,7 +196,9 @@ def test_a_dead_region_goes_only_when_told(tmp_path: Path, monkeypatch: pytest.M
     """What it alone has would be lost."""
     write_settings(tmp_path / "eu", f"http://127.0.0.1:{free_ports(1)[0]}", **GEO)
 
-    with pytest.raises(ResourceRefused, match=r"none of its nodes answers.*RUCKET_LOST_REGIONS=eu"):
+    with pytest.raises(
+        ResourceRefused, match=r"none of its nodes responds.*RUCKET_LOST_REGIONS=eu"
+    ):
         leave_deployment(LeavingProcesses(tmp_path / "eu", NODES), STAYING)
     monkeypatch.setenv("RUCKET_LOST_REGIONS", "ap eu")
 
@@ -208,7 +212,7 @@ def test_regions_leave_before_replication_ends(monkeypatch: pytest.MonkeyPatch) 
     alone = {"regions_of_deployment": ["eu"]}
 
     (reason,) = require_copies({**both, **shared}, alone).values()
-    assert "what is in us: " in reason
+    assert "the data in us would" in reason
     assert "RUCKET_LOST_REGIONS=us make up" in reason
     assert require_copies(shared, alone), "a release that noted no regions has deployed them"
     for before, after in (
@@ -227,7 +231,9 @@ def test_a_region_stays_when_replication_ends(monkeypatch: pytest.MonkeyPatch) -
     regions = tuple(RegionOutputs(name, (), (), name, "root", "hush") for name in ("eu", "us"))
     together, apart = (DeploymentOutputs(regions, replicates=each) for each in (True, False))
 
-    with pytest.raises(StackError, match=r"what is in eu, us: .*RUCKET_LOST_REGIONS='eu us' make"):
+    with pytest.raises(
+        StackError, match=r"the data in eu, us\. .*RUCKET_LOST_REGIONS='eu us' make"
+    ):
         require_one_that_stays(together, frozenset({"ap"}))
     require_one_that_stays(together, frozenset({"us", "ap"}))
     require_one_that_stays(apart, frozenset({"ap"}))
@@ -272,7 +278,7 @@ def test_status_tells_how_far_each_region_is() -> None:
     assert "by itself" in lines[1]
     assert "no answer" in lines[2]
     (separate,) = lines_for_separate(reports, "local")
-    assert separate.startswith("us has data from before")
+    assert separate.startswith("us has existing data")
 
 
 def _node_at(endpoint: str, directory: Path) -> dict[str, Any]:

@@ -48,7 +48,7 @@ def test_a_file_in_a_code_page_is_refused_with_what_to_do(
     file = tmp_path / "file"
     file.write_bytes(text.encode("cp1252"))
 
-    with pytest.raises(PlatformError, match=rf"{file}, line \d: .*; save the file as UTF-8"):
+    with pytest.raises(PlatformError, match=rf"{file}, line \d: .*\. Save the file as UTF-8"):
         read(file)
 
 
@@ -71,5 +71,5 @@ def test_a_stack_file_that_pulumi_cannot_read_is_refused_with_its_encoding(
     file = tmp_path / "Pulumi.dev.yaml"
     file.write_bytes("config:\n".encode(encoding))
 
-    with pytest.raises(PlatformError, match=f"is {cause}, .* save the file as UTF-8"):
+    with pytest.raises(PlatformError, match=f"is {cause}, .* Save the file as UTF-8"):
         check_stack_file_encoding(file)

@@ -100,7 +100,7 @@ def test_a_release_with_another_digest_is_refused(
     directory, url = releases
     publish(directory, announced="f" * 64)
 
-    with pytest.raises(ToolError, match="announced was ffff"):
+    with pytest.raises(ToolError, match="the published checksum is ffff"):
         download_release(tmp_path, lambda _: None, releases_url=url)
 
 

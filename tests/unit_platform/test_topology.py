@@ -194,7 +194,7 @@ def test_members_may_talk_elsewhere() -> None:
         pytest.param(
             region(nodes=members(1, 2, 3, cluster_port=65535)),
             "regions[0].nodes[0].cluster_port",
-            "one above it",
+            "the next higher port",
             id="no-port-above-the-cluster-port",
         ),
         pytest.param(
@@ -212,7 +212,7 @@ def test_members_may_talk_elsewhere() -> None:
         pytest.param(
             replicating({"s3_region": "eu"}),
             "regions[1].s3_region",
-            "is also that of regions[0]",
+            "is also the S3 region of regions[0]",
             id="same-s3-region-of-regions-that-replicate",
         ),
         pytest.param(

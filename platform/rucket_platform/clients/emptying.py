@@ -61,8 +61,8 @@ def empty_bucket(client: S3Client, bucket: str) -> None:
         first = refused[0]
         protection = _protection(client, bucket, first.version) or first.reason
         raise ResourceRefused(
-            f"bucket {bucket}: {count} in it can't be deleted, {first.version['Key']!r} "
-            f"for one: {protection}"
+            f"bucket {bucket}: cannot delete {count}, including {first.version['Key']!r}: "
+            f"{protection}"
         )
 
 
@@ -107,10 +107,10 @@ def _protection(client: S3Client, bucket: str, version: Any) -> str:
     except ClientError:
         return ""
     if head.get("ObjectLockLegalHoldStatus") == "ON":
-        return "it is under a legal hold; lift that first"
+        return "the object is under a legal hold, which you must remove first"
     until = head.get("ObjectLockRetainUntilDate")
     mode = head.get("ObjectLockMode", "").lower()
-    return f"it is locked in {mode} mode until {until:%Y-%m-%d}" if mode else ""
+    return f"the object is locked in {mode} mode until {until:%Y-%m-%d}" if mode else ""
 
 
 def _abort_uploads(client: S3Client, bucket: str) -> None:

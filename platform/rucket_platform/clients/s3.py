@@ -184,8 +184,8 @@ class Buckets:
                 return
             if code == "BucketNotEmpty" and not force:
                 raise ResourceRefused(
-                    f"bucket {bucket} is not empty; empty it, or set force_destroy: true on it, "
-                    f"run `up`, and remove it then"
+                    f"bucket {bucket} is not empty. Empty the bucket, or set force_destroy: true "
+                    "and run `up` before you remove the bucket."
                 ) from error
             raise self._refused(bucket, error) from error
         except BotoCoreError as error:
@@ -194,14 +194,14 @@ class Buckets:
     def _refused(self, bucket: str, error: ClientError) -> ResourceRefused:
         detail = error.response.get("Error", {})
         return ResourceRefused(
-            f"bucket {bucket}: {self._endpoint} answered {detail.get('Code', _status(error))}: "
+            f"bucket {bucket}: {self._endpoint} returned {detail.get('Code', _status(error))}: "
             f"{detail.get('Message', '')}".rstrip(": ")
         )
 
     def _unreachable(self, error: BotoCoreError) -> ServerUnreachable:
         if isinstance(error, IncompleteListingError):
-            return ServerUnreachable(f"the region at {self._endpoint}: {error}")
-        return ServerUnreachable(f"the region at {self._endpoint} does not answer: {error}")
+            return ServerUnreachable(f"a request to the region at {self._endpoint} failed: {error}")
+        return ServerUnreachable(f"the region at {self._endpoint} does not respond: {error}")
 
 
 def _status(error: ClientError) -> int:

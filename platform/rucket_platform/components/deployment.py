@@ -304,7 +304,9 @@ def _require_hosts(topology: Topology, addresses: Mapping[str, HostAddress]) -> 
     names = {host.name for host in topology.hosts}
     for name in addresses:
         if name not in names:
-            raise TopologyError("hosts", f"there is no {name!r}, for which an address is given")
+            raise TopologyError(
+                "hosts", f"an address is given for {name!r}, but there is no such host"
+            )
 
 
 def _named(name: str, outputs: Mapping[str, Any]) -> pulumi.Output[str]:

@@ -24,10 +24,10 @@ _STACK_COMMANDS = {
     "outputs": "print endpoints and credentials as JSON",
     "credentials": "print the environment variables for S3 clients",
     "env": "print the environment variables for plain `pulumi`",
-    "rollback": "return to the release before an unfinished upgrade",
+    "rollback": "roll back an upgrade that has not been finalized",
     "finish": "finalize an upgrade, which rules out a rollback",
     "reboot": "reboot the hosts one at a time",
-    "down": "remove a stack; the stack file decides whether data is kept",
+    "down": "remove a stack. The stack file determines whether data is kept",
 }
 _KITS = {"conformance": "conformance", "load": "loadtests", "chaos": "chaos"}
 _COMMANDS = {

@@ -65,7 +65,7 @@ def fill(directory: Path) -> None:
                         raise
                     piece_bytes //= 2
     except OSError as error:
-        raise FaultError(f"the disk can't be filled: {error}") from error
+        raise FaultError(f"cannot fill the disk: {error}") from error
 
 
 def free(directory: Path) -> None:
@@ -116,6 +116,6 @@ def run_tool(*command: str, accepted: tuple[int, ...] = (0,)) -> None:
     try:
         ended = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise FaultError(f"{command[0]} did not work: {error}") from error
+        raise FaultError(f"{command[0]} failed: {error}") from error
     if ended.returncode not in accepted:
         raise FaultError(f"{command[0]} failed: {ended.stderr.strip()}")

@@ -52,7 +52,9 @@ CLEAR_FAULT = Operation[ClearRequest, Boot]("clear_fault", program=__name__)
 def inject_fault(request: InjectRequest) -> Boot:
     """Inject a fault. A transient unit clears it later, even if the caller has gone by then."""
     if current_owner() != request["owner"]:
-        raise Refused(f"it doesn't have {describe_owner(request['owner'])}, and was left alone")
+        raise Refused(
+            f"the host doesn't have {describe_owner(request['owner'])}, so no fault was injected"
+        )
     boot: Boot = {"boot_id": system.boot_id()}
     engine, service = layout.ENGINE, layout.SERVICE
     fault, data_dir = request["fault"], Path(request["data_dir"])
@@ -129,7 +131,10 @@ def cut_off_commands(ports: list[int]) -> tuple[list[list[str]], str]:
         )
     if shutil.which("nft") is not None:
         return [["nft", nftables_rules(ports)]], f"nft delete table inet {_FAULT}"
-    raise Refused("it can't be cut off without iptables or nftables; install one of them there")
+    raise Refused(
+        "the host can't be cut off without iptables or nftables. Install either package on the "
+        "host."
+    )
 
 
 def nftables_rules(ports: list[int]) -> str:

@@ -64,7 +64,9 @@ def _server_processes() -> list[int]:
     """
     words = Path("/proc/1/cmdline").read_bytes().split(b"\0")
     if not any(b"rucket" in word for word in words):
-        sys.exit("process 1 of the container isn't Rucket's supervisor, so no process was touched")
+        sys.exit(
+            "process 1 of the container is not Rucket's supervisor, so no process was signalled"
+        )
     children = []
     for status in Path("/proc").glob("[0-9]*/status"):
         with suppress(OSError):  # The process has already exited.
@@ -85,8 +87,9 @@ def _full_volume(claim_bytes: int) -> Iterator[None]:
     disk = os.statvfs(_DATA)
     if disk.f_blocks * disk.f_frsize > 2 * claim_bytes:
         sys.exit(
-            f"the file system of {_DATA} is far larger than the pod's claim, so others may share "
-            f"it, and it wasn't filled; use a storage class whose volumes are disks of their own"
+            f"the file system of {_DATA} was not filled, because it is far larger than the pod's "
+            "claim and may be shared. Use a storage class that gives each volume a dedicated "
+            "disk."
         )
     with tempfile.TemporaryFile(dir=_DATA) as ballast:
         size_bytes, piece_bytes = 0, 1 << 30

@@ -118,7 +118,7 @@ class BreakablePod:
             finally:
                 said = _end(agent)
         if not is_broken:
-            raise SubstrateError(said or f"no answer within {_ANSWER_TIMEOUT_S:.0f} s")
+            raise SubstrateError(said or f"no response within {_ANSWER_TIMEOUT_S:.0f} s")
 
     def _add_network_admin(self) -> str:
         """Add an ephemeral container that can change the pod's routes, and return its name."""
@@ -144,8 +144,9 @@ class BreakablePod:
                 raise
             where = "" if self.pods.context is None else f" --context {self.pods.context}"
             raise SubstrateError(
-                f"namespace {namespace} admits no container with NET_ADMIN, which a cut takes; "
-                f"for the time of the run: kubectl label --overwrite namespace {namespace} "
+                f"namespace {namespace} does not admit containers with NET_ADMIN, which a network "
+                "partition requires. Allow them for the duration of the run: kubectl label "
+                f"--overwrite namespace {namespace} "
                 f"pod-security.kubernetes.io/enforce=privileged{where}"
             ) from error
 
@@ -178,7 +179,7 @@ def bytes_of(quantity: str) -> int:
     """
     found = _QUANTITY.fullmatch(quantity)
     if found is None:
-        raise SubstrateError(f"the size {quantity!r} of its volume can't be read")
+        raise SubstrateError(f"cannot parse the size {quantity!r} of the pod's volume")
     number, prefix, is_binary = found.groups()
     power = "KMGTPE".index(prefix.upper()) + 1 if prefix else 0
     return int(float(number) * (1024 if is_binary else 1000) ** power)

@@ -43,7 +43,7 @@ def kill_group(pid: int) -> None:
         wait_until(
             lambda: not any(map(_is_alive, family)),
             timeout_s=_END_TIMEOUT_S,
-            what="the killed processes to end",
+            what="the killed processes to exit",
         )
     except WaitTimeout as error:
         raise FaultError(str(error)) from error
@@ -81,7 +81,7 @@ def _family(pid: int) -> list[psutil.Process]:
         supervisor = psutil.Process(pid)
         return [supervisor, *supervisor.children(recursive=True)]
     except psutil.NoSuchProcess as error:
-        raise FaultError(f"there is no process {pid}: the server has ended by itself") from error
+        raise FaultError(f"there is no process {pid}: the server exited unexpectedly") from error
 
 
 def _is_alive(process: psutil.Process) -> bool:

@@ -160,14 +160,16 @@ def proxy_to(executable: Path, host: str, port: int, scheme: str = "http") -> It
 def _wait_ready(api: httpx.Client, process: subprocess.Popen[bytes]) -> None:
     def answers() -> bool:
         if process.poll() is not None:
-            raise FaultError(f"toxiproxy ended with {process.returncode} right after its start")
+            raise FaultError(
+                f"toxiproxy exited with code {process.returncode} right after it started"
+            )
         try:
             return api.get("/version").is_success
         except httpx.HTTPError:
             return False
 
     try:
-        wait_until(answers, timeout_s=_START_TIMEOUT_S, what="toxiproxy to answer")
+        wait_until(answers, timeout_s=_START_TIMEOUT_S, what="toxiproxy to respond")
     except WaitTimeout as error:
         raise FaultError(str(error)) from error
 
@@ -178,6 +180,6 @@ def _ask(
     try:
         answer = api.request(method, path, json=body)
     except httpx.HTTPError as error:
-        raise FaultError(f"toxiproxy no longer answers: {error}") from error
+        raise FaultError(f"toxiproxy stopped responding: {error}") from error
     if not answer.is_success:
         raise FaultError(f"toxiproxy refused {method} {path}: {answer.text.strip()[:300]}")

@@ -64,7 +64,7 @@ class WriteLimit:
             for pid in pids:
                 _tell(self._group / _MEMBERS, str(pid))
         except OSError as error:
-            raise FaultError(f"the disk can't be slowed down: {error}") from error
+            raise FaultError(f"cannot throttle the disk: {error}") from error
 
     def end(self, device: str) -> None:
         """Remove the limit."""

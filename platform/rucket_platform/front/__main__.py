@@ -78,9 +78,10 @@ async def _open(listener: Listener, host: str, port: int) -> None:
         await listener.open(host, port, shares_port=bool(os.environ.get(_SHARES_PORT)))
     except OSError as error:
         if error.errno != errno.EADDRINUSE:
-            raise FrontError(f"nobody can listen on {host}, port {port}: {error}") from error
+            raise FrontError(f"cannot listen on {host}, port {port}: {error}") from error
         raise FrontError(
-            f"port {port} on {host} is in use by {_holder(port)}; stop it, or give another --bind"
+            f"port {port} on {host} is in use by {_holder(port)}. Stop that process, or choose "
+            "another --bind address."
         ) from error
     _logger.info("clients can connect to port %d on %s", port, host)
 
@@ -106,8 +107,8 @@ def _allow_files(count: int) -> None:
     if most != resource.RLIM_INFINITY and most < count:
         clients = (most - _OTHER_FILES) // _FILES_PER_CLIENT
         raise FrontError(
-            f"a process may have {most} files open here (ulimit -Hn), enough for {clients} "
-            f"clients: raise that, or give --clients-max"
+            f"the limit of {most} open files per process (ulimit -Hn) is enough for only "
+            f"{clients} clients. Raise the limit, or lower --clients-max."
         )
     resource.setrlimit(resource.RLIMIT_NOFILE, (count, most))
 

@@ -25,7 +25,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="HOST:PORT",
         type=_address,
         default=("127.0.0.1", 9100),
-        help="where clients connect (127.0.0.1:9100)",
+        help="address to listen on for clients (127.0.0.1:9100)",
     )
     parser.add_argument(
         "--region",
@@ -33,29 +33,29 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=_region,
         action="append",
         required=True,
-        help="a region and its nodes; once for each region, the nearest first",
+        help="a region and its nodes. Repeat for each region, nearest first",
     )
     parser.add_argument(
         "--proxy-protocol",
         metavar="NAME",
         action="append",
         default=[],
-        help="a region whose nodes are told each client's address, by the PROXY protocol; their "
-        "server.proxy_networks has to have this machine. Once for each such region",
+        help="send client addresses to this region's nodes with the PROXY protocol. Their "
+        "server.proxy_networks must include this machine. Can be repeated",
     )
     parser.add_argument(
         "--check-interval-s",
         metavar="SECONDS",
         type=_interval_s,
         default=1.0,
-        help="between two checks of a node (%(default)g)",
+        help="interval between health checks of a node (%(default)g)",
     )
     parser.add_argument(
         "--return-after-s",
         metavar="SECONDS",
         type=_duration_s,
         default=0.0,
-        help="how long a region has to be back until clients of a farther one are led to it again "
+        help="how long a recovered region must stay healthy before clients are routed back to it "
         "(%(default)g)",
     )
     parser.add_argument(
@@ -63,7 +63,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="COUNT",
         type=positive,
         default=4000,
-        help="connections that may be open at a time; further ones are reset (%(default)s)",
+        help="maximum number of open connections. Additional connections are reset (%(default)s)",
     )
 
 
@@ -81,11 +81,14 @@ def regions_of(
     """
     names = [region.name for region in given]
     if twice := next((name for name in names if names.count(name) > 1), None):
-        raise FrontError(f"--region names {twice} twice: give all its nodes at once, with commas")
+        raise FrontError(
+            f"--region names {twice} twice. List all nodes of the region in one option, separated "
+            "by commas."
+        )
     for name in told_clients:
         if name not in names:
             raise FrontError(
-                f"--proxy-protocol {name!r} is no region: name one of {', '.join(names)}"
+                f"--proxy-protocol {name!r} is not a region. Choose from: {', '.join(names)}"
             )
         for node in given[names.index(name)].nodes:
             node.is_told_clients = True
@@ -96,7 +99,9 @@ def regions_of(
         if place in seen:
             raise FrontError(f"{node.endpoint} is named twice")
         if place == bind:
-            raise FrontError(f"{node.endpoint} is where --bind has clients connect, not a node")
+            raise FrontError(
+                f"{node.endpoint} is the --bind address of the load balancer, not a node"
+            )
         seen.add(place)
     return regions
 
@@ -140,5 +145,5 @@ def _interval_s(text: str) -> float:
 def _duration_s(text: str, least_s: float = 0.0) -> float:
     seconds = float(text)
     if not least_s <= seconds < math.inf:
-        raise argparse.ArgumentTypeError(f"at least {least_s:g}")
+        raise argparse.ArgumentTypeError(f"must be at least {least_s:g}")
     return seconds

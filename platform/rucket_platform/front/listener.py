@@ -64,7 +64,7 @@ class Listener:
             async with asyncio.timeout(patience_s):
                 await self._is_empty.wait()
         except TimeoutError:
-            _logger.warning("%d connections are cut: they had not ended", len(self._clients))
+            _logger.warning("closing %d connections that are still open", len(self._clients))
         for task in self._tasks:
             task.cancel()
         for client in tuple(self._clients):
@@ -133,6 +133,6 @@ class Listener:
         if now_s - self._told_full_s >= _TELL_AGAIN_S:
             self._told_full_s = now_s
             _logger.warning(
-                "%d connections are open, which is the limit: further ones are reset",
+                "the limit of %d open connections has been reached, so new connections are reset",
                 self._client_count_max,
             )

@@ -132,6 +132,6 @@ class Regions:
                     region.back_s = self.now_s()
                 region.was_up = region.is_up
                 if region.is_up:
-                    _logger.info("region %s is there", region.name)
+                    _logger.info("region %s is up", region.name)
                 else:
-                    _logger.warning("region %s is gone: none of its nodes is ready", region.name)
+                    _logger.warning("region %s is down: none of its nodes is ready", region.name)

@@ -116,7 +116,9 @@ class _Search:
                     to_do.append((state, used_after))
             count += 1
             if count > CONFIGURATION_COUNT_MAX:
-                raise HistoryTooWideError(f"{len(self._answered)} operations are under way")
+                raise HistoryTooWideError(
+                    f"{len(self._answered)} operations are in progress at once"
+                )
         del self._answered[wanted]
         self._known = found
         return bool(found)

@@ -41,11 +41,11 @@ def listing_problems(
     for listing in listings:
         for key, history in operations.items():
             if key not in listing.keys and _was_there_throughout(history, listing):
-                problems.append(f"{key} was there, but isn't in {_named(listing)}")
+                problems.append(f"{key} existed, but isn't in {_named(listing)}")
             if key in listing.keys and not _may_have_been_there(history, listing):
-                problems.append(f"{key} was never there, but is in {_named(listing)}")
+                problems.append(f"{key} never existed, but is in {_named(listing)}")
         problems += [
-            f"{key}, which nobody wrote, is in {_named(listing)}"
+            f"{key}, which no client wrote, is in {_named(listing)}"
             for key in sorted(listing.keys - operations.keys())
         ]
     return problems

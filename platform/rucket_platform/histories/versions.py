@@ -103,7 +103,7 @@ def _changed(versions: Versions) -> Iterator[str]:
         elif read.write_id != expected:
             yield (
                 f"{read.client} reads {read.write_id} in version {read.version_id} of {read.key}, "
-                f"which is of {expected}"
+                f"which belongs to write {expected}"
             )
 
 
@@ -113,8 +113,8 @@ def _out_of_order(writes: Sequence[VersionWrite]) -> Iterator[str]:
     for write in writes:
         if newer is not None and newer.ended_s < write.started_s:
             yield (
-                f"{write.key} lists {newer.write_id} as newer than {write.write_id}, "
-                f"which was begun {write.started_s - newer.ended_s:.3f} s after it had ended"
+                f"{write.key} lists {newer.write_id} as newer than {write.write_id}, which began "
+                f"{write.started_s - newer.ended_s:.3f} s after the former write ended"
             )
         if newer is None or write.ended_s < newer.ended_s:
             newer = write
@@ -132,5 +132,6 @@ def _gone_back(reads: Sequence[tuple[VersionRead, int]]) -> Iterator[str]:
         if place > newest:
             yield (
                 f"{read.client} reads version {read.version_id} of {read.key} at "
-                f"{read.started_s:.3f} s, {place - newest:.0f} older than one read before"
+                f"{read.started_s:.3f} s, which is {place - newest:.0f} versions older than a "
+                "version read earlier"
             )

@@ -145,8 +145,8 @@ def find_blocked_ports(needs: Sequence[HostNeeds]) -> list[str]:
         for place, reason in answer["failed"].items():
             address, port = one.reaches[int(place)]
             blocked.append(
-                f"host {one.host.name} can't reach host {names.get(address, '')} at {address} port "
-                f"{port} ({reason}); open it between them"
+                f"host {one.host.name} can't reach host {names.get(address, '')} at {address} "
+                f"port {port} ({reason}). Open the port between these hosts."
             )
     return [*refused, *blocked]
 
@@ -183,20 +183,29 @@ def _connect(one: HostNeeds) -> messages.ConnectResponse:
 def _problems(facts: messages.Facts, needs: HostNeeds, release: str) -> Iterator[str]:
     libc, _, libc_version = facts["libc"].partition(" ")
     if facts["machine"] not in _MACHINES:
-        yield f"its processor is {facts['machine']}; supported are {' and '.join(_MACHINES)}"
+        yield (
+            f"the processor architecture is {facts['machine']}, but Rucket supports only "
+            f"{' and '.join(_MACHINES)}"
+        )
     if libc != "glibc" or tuple(map(int, libc_version.split("."))) < _GLIBC_MIN:
         yield (
-            f"{facts['system']} isn't supported: it takes glibc {_GLIBC_MIN[0]}.{_GLIBC_MIN[1]} or "
-            f"newer, as Debian 10, Ubuntu 20.04 and RHEL 8 have it"
+            f"{facts['system']} is not supported. Rucket needs glibc "
+            f"{_GLIBC_MIN[0]}.{_GLIBC_MIN[1]} or newer, as in Debian 10, Ubuntu 20.04 and RHEL 8."
         )
     if not facts["has_systemd"]:
-        yield "it isn't run by systemd"
+        yield "the host does not run systemd"
     owner = facts["owner"]
     if owner is not None and owner != needs.owner:
-        yield f"it has {describe_owner(owner)}; name another host, or remove that one first"
+        yield (
+            f"the host has {describe_owner(owner)}. Name another host, or remove that "
+            "installation first."
+        )
     if facts["taken_ports"]:
         ports = ", ".join(map(str, facts["taken_ports"]))
-        yield f"port {ports} is in use by another program; end it, or give the node another port"
+        yield (
+            f"port {ports} is in use by another program. Stop that program, or give the node "
+            "another port."
+        )
     yield from facts["disk_problems"]
     programs_bytes, data_bytes = facts["free_bytes"].values()
     if release not in facts["releases"] and programs_bytes < _PROGRAMS_BYTES_MIN:
@@ -208,8 +217,8 @@ def _problems(facts: messages.Facts, needs: HostNeeds, release: str) -> Iterator
 
 def _lack_of_room(place: str, free_bytes: int, needed_bytes: int) -> str:
     return (
-        f"{place} has {free_bytes // _MEBIBYTE} MiB free, and takes {needed_bytes // _MEBIBYTE}; "
-        f"make room, or name a larger device"
+        f"{place} has {free_bytes // _MEBIBYTE} MiB free, but needs {needed_bytes // _MEBIBYTE} "
+        "MiB. Free some space, or name a larger device."
     )
 
 
@@ -218,7 +227,10 @@ def _same_machines(found: Iterable[HostFacts]) -> Iterator[str]:
     for one in found:
         other = first.setdefault(one.facts["boot_id"], one.host)
         if other != one.host:
-            yield f"hosts {other.name} and {one.host.name} are the same machine; name each once"
+            yield (
+                f"hosts {other.name} and {one.host.name} are the same machine. Declare each "
+                "machine only once."
+            )
 
 
 def _deviating_clocks(found: Sequence[HostFacts]) -> Iterator[str]:
@@ -230,8 +242,8 @@ def _deviating_clocks(found: Sequence[HostFacts]) -> Iterator[str]:
             gap_s = median(apart_s)
             yield (
                 f"host {one.host.name} ({one.host.address}): its clock is {abs(gap_s):.1f} s "
-                f"{'ahead of' if gap_s > 0 else 'behind'} that of others; have it follow NTP "
-                f"(timedatectl set-ntp true)"
+                f"{'ahead of' if gap_s > 0 else 'behind'} the clocks of the other hosts. Enable "
+                "NTP with `timedatectl set-ntp true`."
             )
 
 

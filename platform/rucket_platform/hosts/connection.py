@@ -194,7 +194,7 @@ def _bring_python(host: Host, machine: str) -> None:
         reason = " / ".join(errors[-5:])
         if code == _WRONG_IMAGE:
             reason = f"the image has no Python 3.11 or newer for {machine}: {reason}"
-        raise SubstrateError(f"{_title(host)}: can't load {archive} there; {reason}")
+        raise SubstrateError(f"{_title(host)}: cannot load {archive} on the host: {reason}")
 
 
 @contextmanager
@@ -258,7 +258,7 @@ def _started(host: Host, script: str) -> Iterator[tuple[subprocess.Popen[bytes],
             )
         except OSError as error:
             raise SubstrateError(
-                f"can't run {words[0]}: {error}; install OpenSSH's client"
+                f"can't run {words[0]}: {error}. Install the OpenSSH client."
             ) from error
         try:
             yield process, _ErrorOutput(errors)
@@ -310,7 +310,7 @@ def _answer(host: Host, code: int, out: bytes, lines: list[str]) -> dict[str, An
     except (IndexError, ValueError):
         reason = " / ".join(lines[-5:]) or f"exit code {code}"
         if "sudo:" in reason:
-            reason += "; let the user use sudo without a password, or log in as root"
+            reason += ". Allow the user to run sudo without a password, or log in as root."
         raise SubstrateError(f"{title}: {reason}") from None
     if "refused" in answer:
         raise SubstrateError(f"{title}: {answer['refused']}")
@@ -318,14 +318,18 @@ def _answer(host: Host, code: int, out: bytes, lines: list[str]) -> dict[str, An
 
 
 def _lack(runtime: str | None) -> str:
-    python = "apt install python3.11, or dnf install python3.11, beside an older python3"
+    python = (
+        "apt install python3.11, or dnf install python3.11, which keeps an older python3 in place"
+    )
     if runtime == "python":
-        return f"it has no Python 3.11 or newer; install it there ({python})"
+        return f"the host has no Python 3.11 or newer. Install it ({python})."
     if runtime is not None:
-        return f"it has no {runtime}, which its `runtime` names; install it there"
+        return (
+            f"the host has no {runtime}, which its `runtime` names. Install {runtime} on the host."
+        )
     return (
-        f"it has neither Python 3.11 or newer nor podman or Docker; install one of them there: "
-        f"{python}; or apt install podman, or dnf install podman"
+        "the host has neither Python 3.11 or newer nor podman or Docker. Install Python "
+        f"({python}) or podman (apt install podman, or dnf install podman)."
     )
 
 
@@ -337,19 +341,25 @@ def _reason(host: Host, lines: list[str]) -> str:
     program, *arguments = command(host)
     text, by_hand = "\n".join(lines), shlex.join([program, *arguments])
     if host.host_key is not None and _is_about_key(lines):
-        return "its key is another one than its host_key says: another machine answers there"
+        return (
+            "the SSH host key does not match `host_key`, so another machine may be using this "
+            "address"
+        )
     if "IDENTIFICATION HAS CHANGED" in text:
         known_as = host.address if host.port in (None, _PORT) else f"[{host.address}]:{host.port}"
         return (
-            f"its key is another one than before. If it was installed anew, forget the old one: "
+            "the SSH host key has changed. If the host was reinstalled, remove the old key: "
             f"ssh-keygen -R {shlex.quote(known_as)}"
         )
     if "Host key verification failed" in text or "host key is known" in text:
         asking = shlex.join([program, "-o", "StrictHostKeyChecking=ask", *arguments, "true"])
-        return f"its key isn't known here. Look at it and accept it, once: {asking}"
+        return f"the SSH host key is unknown. Verify the key and accept it once: {asking}"
     if "Permission denied" in text:
-        return f"it lets nobody in ({lines[-1]}); try {by_hand}"
-    return f"it can't be reached ({lines[-1] if lines else 'no reason given'}); try {by_hand}"
+        return f"the SSH login was denied ({lines[-1]}). To diagnose, run: {by_hand}"
+    return (
+        f"the host can't be reached ({lines[-1] if lines else 'no reason given'}). To diagnose, "
+        f"run: {by_hand}"
+    )
 
 
 def _host_key_options(host: Host) -> tuple[str, ...]:
@@ -375,5 +385,5 @@ def _sockets() -> Path:
     directory.mkdir(mode=0o700, exist_ok=True)
     found = directory.lstat()
     if found.st_uid != os.getuid() or found.st_mode & 0o077:
-        raise SubstrateError(f"{directory} isn't yours alone; remove it")
+        raise SubstrateError(f"{directory} is not private to your user. Remove the directory.")
     return directory

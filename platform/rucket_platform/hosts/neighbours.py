@@ -110,7 +110,7 @@ class HostNeighbours:
             failed = self._turns.stopped.get(self._stack)
             if failed is not None:
                 raise SubstrateError(
-                    f"node {self._region}/{self._own} goes on as it was: {failed} couldn't be "
+                    f"node {self._region}/{self._own} was left unchanged: {failed} couldn't be "
                     "changed. Fix that, and run `up` again."
                 )
             yield

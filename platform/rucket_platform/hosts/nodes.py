@@ -177,7 +177,7 @@ class HostNodes:
         settings = plan.node.settings
         found = _observe(plan)
         if found["pid"] and found["release"] != plan.release:
-            refusal = f"node {plan.node.region}/{plan.node.name} goes on with its release"
+            refusal = f"node {plan.node.region}/{plan.node.name} keeps its release"
             require_others_on_old_releases(plan, neighbours, refusal)
         request: messages.ApplyRequest = {
             "owner": plan.owner(),
@@ -254,7 +254,8 @@ def require_others_on_old_releases(
         if ready and missing:
             remedy = " ".join(filter(None, map(neighbours.host_problem, missing)))
             raise SubstrateError(
-                f"{refusal}: {', '.join(missing)} isn't ready. {remedy or 'Bring it back first.'}"
+                f"{refusal}: {', '.join(missing)} isn't ready. "
+                f"{remedy or 'Restore the unavailable nodes first.'}"
             ) from None
 
 

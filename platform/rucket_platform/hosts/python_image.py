@@ -46,9 +46,9 @@ def image_archive(machine: str) -> Path:
             return _saved(name, architecture)
     except (EngineUnavailable, DockerException) as error:
         raise SubstrateError(
-            f"hosts without Python 3.11 need the image {name}, which can't be got here: {error}\n  "
-            f"Save it on another machine (docker pull --platform linux/{architecture} {name}; "
-            f"docker save -o python.tar {name}), and name the file: "
+            f"hosts without Python 3.11 need the image {name}, which cannot be pulled on this "
+            f"machine: {error}\n  Save the image on another machine (docker pull --platform "
+            f"linux/{architecture} {name}; docker save -o python.tar {name}), and pass the file: "
             f"{IMAGE}=$PWD/python.tar {command('up')}"
         ) from error
 

@@ -62,5 +62,5 @@ def _wait_for_return(plan: HostPlan, boot_id: str) -> None:
         wait_until(is_ready, timeout_s=plan.node.start_timeout_s, what=f"its node {plan.node.name}")
     except WaitTimeout as error:
         raise SubstrateError(
-            f"after the reboot of {title}: {error}{trouble}; none was rebooted after it"
+            f"after the reboot of {title}: {error}{trouble}. No further host was rebooted."
         ) from error

@@ -36,8 +36,8 @@ def main(arguments: list[str] | None = None) -> int:
         return 1
     own = image.size_bytes - image.base_size_bytes
     print(  # noqa: T201 -- a command's output
-        f"{image.tag}: {image.size_bytes / _MEBIBYTE:.0f} MiB, "
-        f"{own / _MEBIBYTE:.0f} MiB of it above {options.base} ({image.id})"
+        f"{image.tag}: {image.size_bytes / _MEBIBYTE:.0f} MiB, of which {own / _MEBIBYTE:.0f} MiB "
+        f"is added to {options.base} ({image.id})"
     )
     return 0
 
@@ -46,7 +46,7 @@ def _build(options: argparse.Namespace) -> BuiltImage:
     progress = Progress(Console(stderr=True))
     client = connect_engine()
     try:
-        with progress.step("laying out wheels", usually="15 seconds") as show:
+        with progress.step("preparing wheels", usually="15 seconds") as show:
             context = ContextPlan(options.directory, options.arch)
             version = lay_out(context, show)
         plan = ImagePlan(
@@ -84,7 +84,9 @@ def _own_architecture() -> str:
 
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog=command("image"), description=__doc__)
-    parser.add_argument("--base", default=_DEFAULT_BASE, help="image below, with Python 3.11")
+    parser.add_argument(
+        "--base", default=_DEFAULT_BASE, help="base image, which must include Python 3.11"
+    )
     parser.add_argument("--tag", default=_DEFAULT_TAG, help="name of the image")
     parser.add_argument("--arch", default=_own_architecture(), choices=sorted(ARCHITECTURES))
     repository = checkout()

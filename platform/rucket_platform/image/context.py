@@ -83,7 +83,7 @@ def _install_dependencies(plan: ContextPlan, say: Callable[[str], None]) -> None
     wanted = hashlib.sha256(f"{target}\n{lock.read_text()}".encode()).hexdigest()
     stamp, site = plan.directory / _STAMP, plan.directory / "site"
     if stamp.exists() and stamp.read_text() == wanted:
-        say("dependencies are there already")
+        say("dependencies are already installed")
         return
     say("dependencies")
     stamp.unlink(missing_ok=True)

@@ -44,8 +44,8 @@ def _with_platform(layout: Path, entry: dict[str, Any], architecture: str) -> di
     config = json.loads(_blob(layout, manifest["config"]["digest"]).read_bytes())
     if config["architecture"] != architecture:
         raise ImageError(
-            f"the image for {architecture} was built for {config['architecture']}; "
-            f"rebuild it on a base image for {architecture}"
+            f"the image for {architecture} was built for {config['architecture']}. Rebuild it on "
+            f"a base image for {architecture}."
         )
     platform = {key: config[key] for key in ("architecture", "os", "variant") if key in config}
     return {key: entry[key] for key in ("mediaType", "digest", "size")} | {"platform": platform}

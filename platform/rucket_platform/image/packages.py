@@ -153,7 +153,7 @@ def _pip(*arguments: str | Path) -> None:
     try:
         code, said = run_build([*command, *arguments], timeout_s=_PIP_TIMEOUT_S)
     except subprocess.TimeoutExpired as error:
-        raise ImageError(f"pip did not end within {_PIP_TIMEOUT_S} s") from error
+        raise ImageError(f"pip did not finish within {_PIP_TIMEOUT_S} s") from error
     if code != 0:
         raise ImageError("pip failed:\n" + "\n".join(said.splitlines()[-15:]))
 

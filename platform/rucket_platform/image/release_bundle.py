@@ -44,7 +44,9 @@ def check_sbom(file: Path) -> None:
     sbom = json.loads(content)
     for key in ("bomFormat", "serialNumber", "specVersion"):
         if not sbom.get(key):
-            raise ImageError(f"{file} has no {key}, so it cannot be attested; generate it with one")
+            raise ImageError(
+                f"{file} has no {key}, so it cannot be attested. Generate the file with that field."
+            )
 
 
 def package_chart(helm: Path | str, repository: str, tag: str, destination: Path) -> Path:
@@ -77,7 +79,8 @@ def assemble(directory: Path, repository: str) -> str:
     """Write the outputs into `directory`, and return the reference of the image."""
     if not _REPOSITORY.fullmatch(repository):
         raise ImageError(
-            f"{repository!r} is not an image repository; use lowercase, as in ghcr.io/owner/rucket"
+            f"{repository!r} is not an image repository. Use a lowercase name such as "
+            "ghcr.io/owner/rucket."
         )
     release, layout = directory / "release", directory / "oci"
     for name in ("rucket", *(f"rucket-image-{one}" for one in ARCHITECTURES)):

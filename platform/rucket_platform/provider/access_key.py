@@ -62,7 +62,7 @@ class AccessKeyKind:
         key = _derived(connection, user, inputs["number"])
         record = admin.find_user(user)
         if record is None:
-            raise ResourceRefused(f"there is no user {user} to give an access key to")
+            raise ResourceRefused(f"cannot create an access key, because there is no user {user}")
         if key.access_key_id not in record.access_key_ids:
             _give(admin, user, key)
         return f"{user}/{key.access_key_id}", {

@@ -85,15 +85,18 @@ def why_unfit(given: Identity, names: Iterable[str]) -> str:
     try:
         certificate, key = _read(given.certificate), _any_private_key(given.key)
     except (ValueError, TypeError) as error:
-        return f"can't be read: {error}; certificate and key are in PEM, the key not encrypted"
+        return (
+            f"can't be read: {error}. The certificate and the key must be in PEM format, and the "
+            "key must not be encrypted."
+        )
     if certificate.public_key() != key.public_key():
-        return "has another key than the one that is given"
+        return "does not match the given private key"
     if certificate.not_valid_after_utc < dt.datetime.now(dt.UTC):
-        return f"has expired on {certificate.not_valid_after_utc:%Y-%m-%d}; renew it"
+        return f"has expired on {certificate.not_valid_after_utc:%Y-%m-%d}. Renew the certificate."
     try:
         extension = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
     except x509.ExtensionNotFound:
-        return "names no host in its subjectAltName, without which clients refuse it"
+        return "has no host in its subjectAltName, so clients would reject it"
     hosts = extension.value.get_values_for_type(x509.DNSName)
     addresses = extension.value.get_values_for_type(x509.IPAddress)
     known = {*hosts, *map(str, addresses)}
@@ -101,7 +104,7 @@ def why_unfit(given: Identity, names: Iterable[str]) -> str:
         wildcard = "*." + name.partition(".")[2]
         if name not in known and (_is_address(name) or wildcard not in known):
             return (
-                f"isn't for {name}, where clients reach a node, but for "
+                f"is not valid for {name}, which clients use to reach a node. It is valid for "
                 f"{', '.join(sorted(known)) or 'nobody'}"
             )
     return ""

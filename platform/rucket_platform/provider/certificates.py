@@ -76,7 +76,9 @@ class CertificatesKind:
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
         """Check whether any certificate is due for renewal."""
         if not state:
-            raise ResourceRefused(f"{resource_id} can't be imported; give tls.certificate and key")
+            raise ResourceRefused(
+                f"{resource_id} can't be imported. Set tls.certificate and tls.key instead."
+            )
         texts = []
         if state.get("authority_key") is not None:  # The user renews supplied certificates.
             issued = state["issued"].values()

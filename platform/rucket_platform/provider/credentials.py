@@ -64,7 +64,11 @@ class CredentialsKind:
     def check(self, inputs: Properties) -> dict[str, str]:
         """Require the access key ID and the secret to be given together."""
         given = [key for key in _GIVEN if inputs.get(key) is not None]
-        return {given[0]: "give both halves, or none"} if len(given) == 1 else {}
+        return (
+            {given[0]: "set both the access key id and the secret access key, or neither"}
+            if len(given) == 1
+            else {}
+        )
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Update in place. A new directory replaces the resource, except in Kubernetes."""
@@ -143,10 +147,11 @@ def _require_enough_members(known: Properties, inputs: Properties) -> None:
     is_replaced = is_given_up(directory.name) and not set(before) & set(after)
     if with_data and not stays and not grows and not is_replaced:
         raise ResourceRefused(
-            f"a region keeps three of its nodes at least, or the only one that it had, and "
-            f"{directory} has data of {', '.join(before or sorted(with_data))}: add nodes first, "
-            f"and take others away afterwards; or declare a new region beside it and copy the "
-            f"objects; or give them up: with the nodes of before set data: delete, `up`, `down`"
+            "a region keeps three of its nodes at least, or the only node that it had, and "
+            f"{directory} has data of {', '.join(before or sorted(with_data))}. Add the new nodes "
+            "first and remove the old nodes afterwards, or declare a new region and copy the "
+            "objects. To discard the data instead, restore the previous nodes, set data: delete, "
+            "and run `up` and then `down`."
         )
 
 

@@ -37,15 +37,16 @@ def require_copies(before: Properties, inputs: Properties) -> dict[str, str]:
     known = before.get(REGIONS)
     if known is None and not lost_regions():
         return {
-            "": "an earlier release has deployed this stack, and didn't note which regions it has: "
-            "leave `replicate: true` in the stack file, run `up`, and take it out then"
+            "": "an earlier release deployed this stack and did not record its regions. First "
+            "leave `replicate: true` in the stack file and run `up`, and then remove the "
+            "setting."
         }
     leaving = sorted({*(known or ())} - {*inputs[REGIONS]} - lost_regions())
     if not leaving:
         return {}
     return {
-        "": f"without `replicate` nothing would wait until the others have what is in "
-        f"{', '.join(leaving)}: leave `replicate: true` in the stack file, run `up`, and take it "
-        f"out then. Or give up what would be lost: "
+        "": f"without `replicate`, the data in {', '.join(leaving)} would not be handed over to "
+        "the remaining regions. First leave `replicate: true` in the stack file and run "
+        "`up`, and then remove the setting. To discard the unreplicated data instead, run: "
         f"{LOST_REGIONS}={shlex.quote(' '.join(leaving))} {command('up')}"
     }

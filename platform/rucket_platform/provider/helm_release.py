@@ -93,8 +93,8 @@ class HelmReleaseKind:
         with self._turns.take((stack, plan.name)):
             if (unwell := self._turns.stopped.get(stack)) is not None:
                 raise SubstrateError(
-                    f"region {plan.name} goes on as it was: {unwell} couldn't be changed; mend "
-                    f"that, then run `up` again"
+                    f"region {plan.name} was left unchanged: {unwell} couldn't be changed. Fix "
+                    "that, and run `up` again."
                 )
             try:
                 self._releases.ensure(plan)
@@ -106,7 +106,7 @@ class HelmReleaseKind:
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
         """Check whether the release exists and its last upgrade succeeded."""
         if not state:
-            raise ResourceRefused(f"{resource_id} can't be imported; declare the region instead")
+            raise ResourceRefused(f"{resource_id} can't be imported. Declare the region instead.")
         status = self._releases.status(release_plan(state))
         return None if status is NodeStatus.ABSENT else Found(_state(state, status), inputs)
 

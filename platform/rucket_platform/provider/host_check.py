@@ -85,7 +85,7 @@ class HostCheckKind:
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
         """Check whether all hosts are reachable and have the release."""
         if not state:
-            raise ResourceRefused(f"{resource_id} can't be imported; declare the hosts instead")
+            raise ResourceRefused(f"{resource_id} can't be imported. Declare the hosts instead.")
         needs = _needs(inputs)
         found, silent = look(needs)
         problems = [*silent, *find_problems(needs, found, inputs["release"])]
@@ -163,8 +163,9 @@ def _install(lacking: list[HostFacts], inputs: Properties) -> None:
     release = inputs["release"]
     if lacking and release != release_name():
         raise ResourceRefused(
-            f"{', '.join(one.host.name for one in lacking)}: release {release} is no longer there, "
-            f"and this checkout is another one; check out what it was made from, and run `up`"
+            f"{', '.join(one.host.name for one in lacking)}: release {release} is no longer "
+            "installed, and this checkout builds a different release. Check out the revision "
+            "that the release was built from, and run `up`."
         )
     archives = {
         kind: build_archive(release, kind[0], kind[1]) for kind in {_kind(one) for one in lacking}
@@ -189,7 +190,9 @@ def _kind(one: HostFacts) -> tuple[str, tuple[int, int]]:
 def _refuse(problems: list[str]) -> None:
     if problems:
         lines = "\n".join(f"  - {problem}" for problem in problems)
-        raise ResourceRefused(f"the hosts aren't ready, and nothing was changed on any:\n{lines}")
+        raise ResourceRefused(
+            f"the hosts aren't ready, so nothing was changed on any host:\n{lines}"
+        )
 
 
 def _state(inputs: Properties, state: Properties, found: list[HostFacts]) -> Properties:

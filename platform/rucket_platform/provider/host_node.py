@@ -109,7 +109,9 @@ class HostNodeKind:
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
         """Check whether the node is running as declared."""
         if not state:
-            raise ResourceRefused(f"{resource_id} can't be imported; declare it on its host")
+            raise ResourceRefused(
+                f"{resource_id} can't be imported. Declare the node on its host instead."
+            )
         seen = self._nodes.observe(host_plan(state))
         if seen.seen.status is NodeStatus.ABSENT:
             return None
@@ -127,7 +129,8 @@ class HostNodeKind:
             self._nodes.remove(plan, delete_data=state["data"] == DataRemoval.DELETE)
         except HostUnreachable as error:
             raise ResourceRefused(
-                f"{error}. If it never comes back: {LOST_HOSTS}={plan.host.name} {command('up')}"
+                f"{error}. If the host is permanently lost, run: {LOST_HOSTS}={plan.host.name} "
+                f"{command('up')}"
             ) from error
 
     def _leave(self, plan: HostPlan, *, is_lost: bool) -> None:

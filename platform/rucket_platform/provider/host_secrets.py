@@ -103,7 +103,10 @@ class HostSecretsKind:
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
         """Return the recorded state, which is authoritative."""
         if not state:
-            raise ResourceRefused(f"{resource_id} can't be imported; hosts with data are asked")
+            raise ResourceRefused(
+                f"{resource_id} can't be imported. The secrets are read from the hosts that have "
+                "data."
+            )
         return Found(state, inputs)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
@@ -138,9 +141,10 @@ def _require_staying(before: set[str], inputs: Properties) -> None:
         return
     if before and before != after and len(before & after) < MEMBER_COUNT_MIN:
         raise ResourceRefused(
-            f"a region keeps three of its nodes at least, or the only one that it had: it has "
-            f"{', '.join(sorted(before))}. Add nodes first, and take others away afterwards; or "
-            f"give its data up: data: delete, `up`, `down`"
+            "a region keeps three of its nodes at least, or the only node that it had. Its nodes "
+            f"are {', '.join(sorted(before))}. Add the new nodes first, and remove the old nodes "
+            "afterwards. To discard the data instead, set data: delete, and run `up` and then "
+            "`down`."
         )
 
 
@@ -181,10 +185,10 @@ def _require_hosts(state: Properties, inputs: Properties) -> None:
         host = before.get(name, after)
         if host != after and host not in lost_hosts():
             raise ResourceRefused(
-                f"node {name} has its data on host {host}. If that one never comes back, have "
-                f"others fill {after}: {LOST_HOSTS}={host} {command('up')}. "
-                f"Else declare a node of another "
-                f"name on {after}, `up`, and take {name} away"
+                f"node {name} has its data on host {host}. If that host is permanently lost, "
+                f"backfill {after} from the remaining nodes: {LOST_HOSTS}={host} {command('up')}. "
+                f"Otherwise, declare a node with a new name on {after}, run `up`, and then remove "
+                f"{name}."
             )
 
 

@@ -94,17 +94,17 @@ def leave_others(
     if cannot_drain and not is_lost:
         _wait_until_expendable(client, name)
     client.remove_node(name, is_lost=cannot_drain)
-    tell(f"{name} leaves its region once others have what it has")
+    tell(f"draining {name} before it leaves its region")
     try:
         wait_until(
             lambda: name not in client.node_names(),
             timeout_s=LEAVE_TIMEOUT_S,
-            what=f"others to have what {name} has",
+            what=f"{name} to be drained",
         )
     except WaitTimeout as error:
         raise ResourceRefused(
-            f"{name} is still leaving its region, and has to run until others have what it has: "
-            f"run `up` again (rucket cluster rebalance shows how far it is)"
+            f"{name} is still leaving its region and must keep running until it is drained. Run "
+            "`up` again. `rucket cluster rebalance` shows the progress."
         ) from error
     if not is_lost:
         _wait_until_expendable(client, name)

@@ -101,8 +101,9 @@ def s3_regions(nodes: Sequence[Properties], stack: str) -> frozenset[str]:
     silent = sorted({node["region"] for node in nodes} - known.keys())
     if silent or not known:
         raise ResourceRefused(
-            f"a region can't leave while {', '.join(silent) or 'all others'} can't have what it "
-            f"has: bring that up first, with the one that leaves in the stack file"
+            f"a region can't leave while {', '.join(silent) or 'its peers'} cannot receive its "
+            "data. Keep the leaving region in the stack file, and run `up` to restore the "
+            "remaining regions first."
         )
     return frozenset(known.values())
 

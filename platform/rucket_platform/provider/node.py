@@ -238,7 +238,7 @@ def wait_for_joining(inputs: Properties, endpoint: str) -> None:
         wait_until(
             lambda: not admin.is_about_to_join(),
             timeout_s=float(inputs["start_timeout_s"]),
-            what=f"region {inputs['region']} to join the others",
+            what=f"region {inputs['region']} to join the deployment",
         )
     except (AdminApiError, ServerUnreachable):
         # Creating buckets and users will fail too, and the next `up` checks again.
@@ -271,8 +271,8 @@ def _imported(directory: Path) -> Properties:
     file = directory / "rucket.toml"
     if not file.is_file():
         raise ResourceRefused(
-            f"nothing to import: the id of a node is its directory, with a rucket.toml in it, and "
-            f"there is no {file}"
+            "nothing to import: the id of a node is its directory, which must contain "
+            f"rucket.toml, but there is no {file}"
         )
     sections = read_toml(file)
 
@@ -281,7 +281,7 @@ def _imported(directory: Path) -> Properties:
             return sections[section].pop(key)
         except (KeyError, AttributeError):
             raise ResourceRefused(
-                f"{file} has no {section}.{key}; write into it what the server goes by"
+                f"{file} has no {section}.{key}. Add the value that the server uses to the file."
             ) from None
 
     certificate = read_certificate(directory)

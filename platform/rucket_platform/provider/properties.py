@@ -53,7 +53,7 @@ def _plain(value: PropertyValue) -> Any:
         return from_engine(inner)
     if isinstance(inner, Sequence):
         return [_plain(item) for item in inner]
-    raise TypeError(f"a property of type {type(inner).__name__} means nothing here")
+    raise TypeError(f"properties of type {type(inner).__name__} are not supported")
 
 
 def _wrapped(value: Any, secrets: frozenset[str]) -> PropertyValue:

@@ -87,9 +87,9 @@ def leave_deployment(
     if status is None or not status.is_joined:
         return
     if not staying:
-        raise _refusal(region.name, "none of these stays")
+        raise _refusal(region.name, "none of its peer regions remains in the stack")
     _wait_for_others(region, staying, timeout_s)
-    tell(f"region {region.name}: the others have what it has; it refuses clients from now on")
+    tell(f"region {region.name}: all data has been replicated, and the region now refuses clients")
     try:
         region.refuse_clients()
     except PlatformError as error:
@@ -111,7 +111,7 @@ def _wait_for_others(region: LeavingRegion, staying: frozenset[str], timeout_s: 
             raise _refusal(region.name, hindrance)
         if now_s - started_s > timeout_s:
             raise _refusal(region.name, f"after {timeout_s / 60:.0f} minutes {lacking}")
-        tell(f"region {region.name} leaves: {lacking}")
+        tell(f"region {region.name} is leaving: {lacking}")
         time.sleep(pause_s)
         pause_s = min(pause_s * 1.5, _PAUSE_S_MAX)
 
@@ -129,7 +129,7 @@ def _look(region: LeavingRegion, staying: frozenset[str]) -> tuple[str, str]:
 
 
 def _silence(error: PlatformError) -> str:
-    return f"it can't be asked what they lack ({error})"
+    return f"its replication status cannot be read ({error})"
 
 
 def _told(others: list[OtherRegion]) -> str:
@@ -142,7 +142,7 @@ def _told(others: list[OtherRegion]) -> str:
 
 def _refusal(name: str, reason: str) -> ResourceRefused:
     return ResourceRefused(
-        f"region {name} has to stay until the others have what it has, and {reason}. Mend that and "
-        f"run `up` again (while {name} is down: `up` with it in the stack file first). Or give up "
-        f"what it alone has: {LOST_REGIONS}={name} {command('up')}"
+        f"region {name} must stay until its data has been replicated, but {reason}. Fix that and "
+        f"run `up` again. If {name} is down, first run `up` with the region in the stack file. To "
+        f"discard its unreplicated data instead, run: {LOST_REGIONS}={name} {command('up')}"
     )

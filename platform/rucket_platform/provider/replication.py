@@ -86,7 +86,7 @@ class ReplicationKind:
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
         """Check whether the secrets file still matches the state."""
         if not state:
-            raise ResourceRefused(f"{resource_id} can't be imported; set replicate: true instead")
+            raise ResourceRefused(f"{resource_id} can't be imported. Set replicate: true instead.")
         is_stored = _stored(Path(inputs["directory"])) == _kept(state)
         return Found({**_state(inputs, state), "stored": is_stored}, inputs)
 
@@ -121,9 +121,9 @@ class ReplicationKind:
             return LeavingPods(noted_release(name, pods), self._releases)
         if inputs.get("pods") and not state.get("pods"):
             raise ResourceRefused(
-                f"region {name} was deployed by a release that didn't note where it is, and may "
-                f"have what the others lack: put it into the stack file again, `up`, and take it "
-                f"away then"
+                f"region {name} may hold unreplicated data, and the release that deployed it did "
+                "not record its location. First put it into the stack file again and run `up`, "
+                "and then remove the region."
             )
         return LeavingProcesses(directory / name, self._nodes)
 
@@ -148,8 +148,8 @@ def _require_names(state: Properties, inputs: Properties) -> None:
         name, _, s3_region = region.partition("=")
         if before.get(name, s3_region) != s3_region:
             raise ResourceRefused(
-                f"region {name} is known to the others as {before[name]}: a region that replicates "
-                f"keeps its s3_region. Add a new region instead, then take this one away"
+                f"region {name} is known to its peers as {before[name]}, and a replicating region "
+                "keeps its s3_region. Add a new region instead, and then remove this region."
             )
 
 

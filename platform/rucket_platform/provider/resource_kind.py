@@ -121,8 +121,9 @@ def require_connection(connection: Connection | None) -> Connection:
     """
     if connection is None:
         raise ResourceRefused(
-            "this resource lives in a region: pass the region's provider "
-            "(in a program `provider=region.provider`, with `pulumi import` `--provider NAME=URN`)"
+            "this resource belongs to a region, so you must pass the region's provider: "
+            "`provider=region.provider` in a program, or `--provider NAME=URN` with `pulumi "
+            "import`"
         )
     endpoint = answering((connection.endpoint, *connection.other_endpoints))
     return replace(connection, endpoint=endpoint)

@@ -121,7 +121,9 @@ class ServiceKind(ABC, Generic[_Plan, _View]):
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
         """Check whether the service is running."""
         if not state:
-            raise ResourceRefused(f"{resource_id} can't be imported; declare it in the stack file")
+            raise ResourceRefused(
+                f"{resource_id} can't be imported. Declare it in the stack file instead."
+            )
         return Found(self.state(inputs, self._services.observe(self.plan(inputs))), inputs)
 
     def delete(self, resource_id: str, state: Properties) -> None:

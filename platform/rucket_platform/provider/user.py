@@ -57,7 +57,9 @@ class UserKind:
                 if existing is None:
                     raise
         if existing.source == "config":
-            raise ResourceRefused(f"user {name} stands in the server's settings; name it otherwise")
+            raise ResourceRefused(
+                f"user {name} is defined in the server's settings. Choose another name."
+            )
         return name, self.update(name, {}, inputs)
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:

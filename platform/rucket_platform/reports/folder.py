@@ -34,11 +34,11 @@ def check_folder(folder: Path) -> None:
         with _workplace(folder):
             room_bytes = shutil.disk_usage(folder.parent).free
     except OSError as error:
-        raise ReportError(f"a report can't be written to {folder}: {error}") from error
+        raise ReportError(f"cannot write a report to {folder}: {error}") from error
     if room_bytes < _ROOM_BYTES_MIN:
         raise ReportError(
-            f"a report can't be written to {folder}: its disk has {room_bytes >> 20} MiB left, "
-            f"{_ROOM_BYTES_MIN >> 20} MiB are wanted; make room, or give another folder"
+            f"cannot write a report to {folder}: the disk has {room_bytes >> 20} MiB left, but "
+            f"{_ROOM_BYTES_MIN >> 20} MiB are needed. Free some space, or choose another folder."
         )
 
 
@@ -66,16 +66,16 @@ def write_folder(folder: Path, files: Mapping[str, str | bytes]) -> None:
                 if old.exists() and not folder.exists():
                     old.rename(folder)
     except OSError as error:
-        raise ReportError(f"the report can't be written to {folder}: {error}") from error
+        raise ReportError(f"cannot write the report to {folder}: {error}") from error
 
 
 def _check_place(folder: Path) -> None:
     if not folder.exists():
         return
     if not folder.is_dir():
-        raise ReportError(f"{folder} is a file; give a folder for the report")
+        raise ReportError(f"{folder} is a file. Choose a folder for the report.")
     if any(folder.iterdir()) and not (folder / _MARK).exists():
-        raise ReportError(f"{folder} holds other files than a report; give another folder")
+        raise ReportError(f"{folder} holds other files besides a report. Choose another folder.")
 
 
 @contextmanager

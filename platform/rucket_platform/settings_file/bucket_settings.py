@@ -93,29 +93,27 @@ def _word(value: object, known: tuple[str, ...], path: str) -> str:
 
 def _read_tags(tags: Mapping[str, object], path: str) -> Document:
     if len(tags) > _TAGS_MAX:
-        raise TopologyError(path, f"has {len(tags)} tags; S3 takes {_TAGS_MAX}")
+        raise TopologyError(path, f"has {len(tags)} tags, but S3 allows at most {_TAGS_MAX}")
     for key, value in tags.items():
         place = f"{path}.{key}"
         if not isinstance(value, str):
-            raise TopologyError(place, f"must be a text (in quotes), not {value!r}")
+            raise TopologyError(place, f"must be a string (in quotes), not {value!r}")
         if not 1 <= len(key) <= _TAG_KEY_LENGTH_MAX:
-            raise TopologyError(place, f"a tag's key has 1 to {_TAG_KEY_LENGTH_MAX} characters")
+            raise TopologyError(place, f"a tag key must have 1 to {_TAG_KEY_LENGTH_MAX} characters")
         if len(value) > _TAG_VALUE_LENGTH_MAX:
             raise TopologyError(place, f"has over {_TAG_VALUE_LENGTH_MAX} characters")
         if key.lower().startswith("aws:"):
-            raise TopologyError(place, "tags that begin with aws: are S3's own")
+            raise TopologyError(place, "the tag prefix aws: is reserved by S3")
     return dict(tags)
 
 
 def _check_together(settings: Mapping[str, Any], path: str) -> None:
     """Reject settings that are valid individually but conflict with each other."""
     if "object_lock" in settings and settings.get("versioning") == "Suspended":
-        raise TopologyError(
-            f"{path}.versioning", "can't be suspended where there is an object_lock"
-        )
+        raise TopologyError(f"{path}.versioning", "can't be suspended on a bucket with object_lock")
     acl = settings.get("acl")
     if acl is not None and settings.get("ownership") == _ENFORCED:
-        raise TopologyError(f"{path}.acl", f"there are no ACLs with ownership: {_ENFORCED}")
+        raise TopologyError(f"{path}.acl", f"ACLs are disabled by ownership: {_ENFORCED}")
     block = settings.get("public_access_block", {})
     if block.get("BlockPublicAcls") and acl is not None and _is_public_acl(acl):
         raise TopologyError(f"{path}.acl", "is public, which public_access_block prevents")
@@ -143,7 +141,7 @@ def _check_acl(acl: Document, path: str) -> None:
         if named is None:
             raise TopologyError(
                 f"{place}.Grantee.Type",
-                "must be CanonicalUser or Group; a user of this region is ID: user/NAME",
+                "must be CanonicalUser or Group. For a user of this region, write ID: user/NAME",
             )
         if not grant["Grantee"].get(named):
             raise TopologyError(f"{place}.Grantee.{named}", "is missing")
@@ -153,7 +151,9 @@ def _check_acl(acl: Document, path: str) -> None:
 
 def _check_object_lock(lock: Document, path: str) -> None:
     if "ObjectLockEnabled" not in lock:
-        raise TopologyError(f"{path}.ObjectLockEnabled", "is missing; the only value is Enabled")
+        raise TopologyError(
+            f"{path}.ObjectLockEnabled", "is missing. The only valid value is Enabled."
+        )
     if "Rule" not in lock:
         return
     place = f"{path}.Rule.DefaultRetention"
@@ -201,20 +201,22 @@ def _check_lifecycle(lifecycle: Document, path: str) -> None:
     for position, rule in enumerate(_rules(lifecycle, "Rules", _LIFECYCLE_RULES_MAX, path)):
         place = f"{path}.Rules[{position}]"
         if rule.get("ID") in ids:
-            raise TopologyError(f"{place}.ID", f"{rule['ID']!r} is another rule's, too")
+            raise TopologyError(f"{place}.ID", f"{rule['ID']!r} is already the ID of another rule")
         ids += [rule["ID"]] if "ID" in rule else []
         _check_lifecycle_rule(rule, place)
 
 
 def _check_lifecycle_rule(rule: Document, path: str) -> None:
     if not any(action in rule for action in _ACTIONS):
-        raise TopologyError(path, f"does nothing; give it one of {', '.join(_ACTIONS)}")
+        raise TopologyError(path, f"has no action. Add one of {', '.join(_ACTIONS)}.")
     if "Filter" in rule and "Prefix" in rule:
-        raise TopologyError(f"{path}.Prefix", "stands beside Filter; put it in there")
+        raise TopologyError(
+            f"{path}.Prefix", "cannot be combined with Filter. Move it into Filter."
+        )
     if "Prefix" not in rule:
         rule.setdefault("Filter", {})  # S3 requires an explicit empty filter to match all objects.
     if len(rule.get("Filter", {})) > 1:
-        raise TopologyError(f"{path}.Filter", "has several conditions; put them in And")
+        raise TopologyError(f"{path}.Filter", "has several conditions. Put them in And.")
     _check_lifecycle_filter(rule, path)
     if "Expiration" in rule:
         place = f"{path}.Expiration"
@@ -259,13 +261,15 @@ def _check_lifecycle_filter(rule: Document, path: str) -> None:
         ),
     ):
         if is_asked:
-            raise TopologyError(f"{path}.{place}", "takes a Filter with a Prefix alone")
+            raise TopologyError(f"{path}.{place}", "requires a Filter that contains only a Prefix")
 
 
 def _check_website(website: Document, path: str) -> None:
     if "RedirectAllRequestsTo" in website:
         if len(website) > 1:
-            raise TopologyError(f"{path}.RedirectAllRequestsTo", "leaves no room for anything else")
+            raise TopologyError(
+                f"{path}.RedirectAllRequestsTo", "cannot be combined with other website settings"
+            )
         return
     suffix = website.get("IndexDocument", {}).get("Suffix", "")
     if not suffix or "/" in suffix:
@@ -287,7 +291,7 @@ def _check_website(website: Document, path: str) -> None:
                 raise TopologyError(f"{place}.{part}.{name}", f"must be {known}, not {code!r}")
         if {"ReplaceKeyWith", "ReplaceKeyPrefixWith"} <= rule["Redirect"].keys():
             raise TopologyError(
-                f"{place}.Redirect.ReplaceKeyWith", "stands beside ReplaceKeyPrefixWith"
+                f"{place}.Redirect.ReplaceKeyWith", "cannot be combined with ReplaceKeyPrefixWith"
             )
 
 
@@ -298,7 +302,9 @@ def _accept(document: Document, path: str) -> None:
 def _rules(document: Document, key: str, count_max: int, path: str) -> list[Document]:
     rules: list[Document] = document[key]
     if not 1 <= len(rules) <= count_max:
-        raise TopologyError(f"{path}.{key}", f"has {len(rules)} rules; S3 takes 1 to {count_max}")
+        raise TopologyError(
+            f"{path}.{key}", f"has {len(rules)} rules, but S3 allows 1 to {count_max}"
+        )
     return rules
 
 

@@ -92,7 +92,7 @@ def read_policy(value: Mapping[str, Any], path: str, bucket: str | None) -> dict
         raise TopologyError(place, "must be a list of statements, and not empty")
     size_bytes = len(json.dumps(policy, default=str).encode())
     if size_bytes > SIZE_BYTES_MAX:
-        raise TopologyError(path, f"has {size_bytes} bytes; S3 takes {SIZE_BYTES_MAX}")
+        raise TopologyError(path, f"has {size_bytes} bytes, but S3 allows at most {SIZE_BYTES_MAX}")
     return policy
 
 
@@ -125,12 +125,12 @@ def _read_statement(statement: object, path: str, bucket: str | None) -> dict[st
         return _read_user_statement(statement, path)
     principal = _one_of(statement, "Principal", path)
     if principal == "NotPrincipal" and statement["Effect"] == "Allow":
-        raise TopologyError(f"{path}.NotPrincipal", "can only deny; S3 refuses it with Allow")
+        raise TopologyError(f"{path}.NotPrincipal", "is allowed only with Effect: Deny")
     principals = _read_principals(statement[principal], f"{path}.{principal}")
     action = _one_of(statement, "Action", path)
     for place, text in _texts(statement[action], f"{path}.{action}"):
         if text != "*" and not _is_s3_action(text, ACTIONS):
-            raise TopologyError(place, f"{text!r} is no action of S3, such as s3:GetObject")
+            raise TopologyError(place, f"{text!r} is not an S3 action, such as s3:GetObject")
     resource = _one_of(statement, "Resource", path)
     for place, text in _texts(statement[resource], f"{path}.{resource}"):
         if not _is_within(text, bucket):
@@ -145,7 +145,9 @@ def _read_user_statement(statement: Mapping[str, Any], path: str) -> dict[str, A
     """Check a statement's structure. The server checks IAM actions and condition keys."""
     for element in ("Principal", "NotPrincipal"):
         if element in statement:
-            raise TopologyError(f"{path}.{element}", "is not allowed in a user's policy; remove it")
+            raise TopologyError(
+                f"{path}.{element}", "is not allowed in a user's policy. Remove it."
+            )
     action = _one_of(statement, "Action", path)
     for place, text in _texts(statement[action], f"{path}.{action}"):
         is_other = text in ("*", "*:*") or _OTHER_ACTION.fullmatch(text)
@@ -178,8 +180,8 @@ def _read_principals(value: object, path: str) -> Any:
             if kind == "AWS" and name != "*" and not is_account and not _is_iam_arn(name):
                 raise TopologyError(
                     place,
-                    f"{name!r} is neither an account nor an ARN; a user of this region is "
-                    f"CanonicalUser: user/NAME",
+                    f"{name!r} is neither an account nor an ARN. For a user of this region, write "
+                    "CanonicalUser: user/NAME",
                 )
         found = [read_canonical_id(name) if kind == "CanonicalUser" else name for _, name in texts]
         principals[kind] = found[0] if isinstance(names, str) else found
@@ -191,12 +193,14 @@ def _check_conditions(value: object, path: str) -> None:
         raise TopologyError(path, "must be a mapping")
     for operator, keys in value.items():
         if _OPERATOR.fullmatch(operator) is None:
-            raise TopologyError(f"{path}.{operator}", "is no operator, such as StringEquals")
+            raise TopologyError(
+                f"{path}.{operator}", "is not a condition operator, such as StringEquals"
+            )
         if not isinstance(keys, Mapping) or not keys:
             raise TopologyError(f"{path}.{operator}", "must be a mapping, and not empty")
         for key in keys:
             if not str(key).lower().startswith(("aws:", "s3:")):
-                raise TopologyError(f"{path}.{operator}.{key}", "begins neither with aws: nor s3:")
+                raise TopologyError(f"{path}.{operator}.{key}", "must begin with aws: or s3:")
 
 
 def _one_of(statement: Mapping[str, Any], name: str, path: str) -> str:
@@ -204,7 +208,9 @@ def _one_of(statement: Mapping[str, Any], name: str, path: str) -> str:
     if not given:
         raise TopologyError(f"{path}.{name}", "is missing")
     if len(given) > 1:
-        raise TopologyError(f"{path}.{given[1]}", f"stands beside {name}; S3 takes one of them")
+        raise TopologyError(
+            f"{path}.{given[1]}", f"cannot be combined with {name}. Use only one of them."
+        )
     return given[0]
 
 
@@ -214,7 +220,7 @@ def _texts(value: object, path: str) -> list[tuple[str, str]]:
         return [(path, value)]
     if isinstance(value, list) and value and all(isinstance(item, str) for item in value):
         return [(f"{path}[{position}]", item) for position, item in enumerate(value)]
-    raise TopologyError(path, "must be a text or a list of texts, and not empty")
+    raise TopologyError(path, "must be a string or a list of strings, and not empty")
 
 
 def _is_within(resource: str, bucket: str) -> bool:
@@ -237,5 +243,5 @@ def _refuse_unknown(
     for name in value:
         if name not in known:
             raise TopologyError(
-                f"{path}.{name}", f"is not known here; known are {', '.join(known)}"
+                f"{path}.{name}", f"is not known here. The known keys are {', '.join(known)}"
             )

@@ -75,7 +75,7 @@ def _looked_up(name: str) -> list[str]:
     except OSError as error:
         raise TopologyError(
             "endpoint.hosts",
-            f"no address of {name} is found ({error}), and nodes know the endpoint by that; "
-            f"mend DNS, or declare the host by its IP address",
+            f"cannot resolve {name} ({error}), and the nodes need its address to trust the "
+            "endpoint. Fix DNS, or declare the host by its IP address.",
         ) from error
     return [str(place[0]) for *_, place in found]

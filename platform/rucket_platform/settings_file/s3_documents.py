@@ -80,7 +80,7 @@ def _read_structure(value: object, shape: StructureShape, path: str) -> dict[str
     for name in value:
         if name not in members:
             known = ", ".join(members)
-            raise TopologyError(f"{path}.{name}", f"is not known here; known are {known}")
+            raise TopologyError(f"{path}.{name}", f"is not known here. The known keys are {known}")
     for name in shape.required_members:
         if value.get(name) is None:
             raise TopologyError(f"{path}.{name}", "is missing")
@@ -93,7 +93,7 @@ def _read_structure(value: object, shape: StructureShape, path: str) -> dict[str
 
 def _read_text(value: object, shape: StringShape, path: str) -> str:
     if not isinstance(value, str):
-        raise TopologyError(path, f"must be a text (in quotes), not {value!r}")
+        raise TopologyError(path, f"must be a string (in quotes), not {value!r}")
     if shape.enum and value not in shape.enum:
         raise TopologyError(path, f"must be one of {', '.join(shape.enum)}, not {value!r}")
     return value

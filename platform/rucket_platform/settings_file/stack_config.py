@@ -95,12 +95,12 @@ def _image(stack: declared.Stack) -> str | None:
     has_pods = any(region.kubernetes is not None for region in stack.regions)
     if stack.substrate == "kubernetes" or (stack.substrate == "hosts" and has_pods):
         if not stack.image:
-            raise TopologyError("image", "is missing; name an image in a registry, with its tag")
+            raise TopologyError("image", "is missing. Name an image in a registry, with its tag.")
         return stack.image
     if stack.substrate != "containers":
         if stack.image is not None:
             raise TopologyError(
-                "image", "is for Kubernetes or substrate: containers only; remove it"
+                "image", "is for Kubernetes or substrate: containers only. Remove it."
             )
         return None
     if stack.image == "":
@@ -185,10 +185,10 @@ def _pods(region: declared.Region, path: str, substrate: str) -> Pods | None:
         raise TopologyError(f"{path}.kubernetes", "needs substrate: kubernetes or hosts")
     if region.nodes:
         raise TopologyError(
-            f"{path}.nodes", "is not used in Kubernetes; set kubernetes.replicas instead"
+            f"{path}.nodes", "is not used in Kubernetes. Set kubernetes.replicas instead."
         )
     if pods is None:
-        raise TopologyError(f"{path}.kubernetes", "is missing; specify which namespace to use")
+        raise TopologyError(f"{path}.kubernetes", "is missing. Specify which namespace to use.")
     return Pods(**dict(pods))
 
 

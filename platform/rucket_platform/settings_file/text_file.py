@@ -41,8 +41,8 @@ def read_text(path: Path) -> str:
     except UnicodeDecodeError as error:
         line = content[: error.start].decode(encoding, errors="ignore").count("\n") + 1
         raise UnreadableFile(
-            f"{path}, line {line}: this isn't {encoding.upper()}, but another encoding, such as "
-            "Windows-1252; save the file as UTF-8"
+            f"{path}, line {line}: this isn't {encoding.upper()}, but another encoding such as "
+            "Windows-1252. Save the file as UTF-8."
         ) from None
     return with_unix_lines(text)
 
@@ -57,7 +57,9 @@ def check_stack_file_encoding(path: Path) -> None:
     encoding = json.detect_encoding(path.read_bytes())
     if encoding not in ("utf-8", "utf-8-sig", "utf-16"):
         found = "UTF-32" if "32" in encoding else "UTF-16 without a byte order mark"
-        raise UnreadableFile(f"{path} is {found}, which Pulumi cannot read; save the file as UTF-8")
+        raise UnreadableFile(
+            f"{path} is {found}, which Pulumi cannot read. Save the file as UTF-8."
+        )
 
 
 def with_unix_lines(text: str) -> str:
@@ -86,4 +88,4 @@ def _hint(text: str, message: str) -> str:
     if not typeset:
         return ""
     name = unicodedata.name(typeset[0], "BYTE ORDER MARK").lower()
-    return f'; there is a {name} in this line: use plain quotes ("), blanks and hyphens'
+    return f'. This line contains a {name}. Use plain quotes ("), spaces and hyphens.'

@@ -141,8 +141,9 @@ class Commands:
         variables = releases_before(self._engine.resources(), self._workspace.stack_file)
         if not variables:
             raise StackError(
-                f"stack {self._workspace.stack} has no release before this one: hosts and pods "
-                f"know one from the first upgrade on. Elsewhere: docs/operations/upgrades.md"
+                f"stack {self._workspace.stack} has no release before the current one. Hosts and "
+                "pods record the previous release at their first upgrade. For other substrates, "
+                "see docs/operations/upgrades.md."
             )
         os.environ.update(variables)
         before = " and ".join(variables.values())
@@ -152,12 +153,12 @@ class Commands:
             if NEWER_FORMAT not in str(error):
                 raise
             raise StackError(
-                f"{error}\nthe upgrade is finished, so {before} can't read the data any more; what "
-                f"is left is a backup that was made before: docs/operations/backup.md"
+                f"{error}\nthe upgrade is finished, so {before} can no longer read the data. To "
+                "go back, restore a backup from before the upgrade: docs/operations/backup.md"
             ) from error
         _print(
-            f"stack {self._workspace.stack} runs {before}; the next `up` deploys the installed "
-            f"release and the stack file"
+            f"stack {self._workspace.stack} runs {before}. The next `up` deploys the installed "
+            "release and the stack file."
         )
         return 0
 
@@ -172,7 +173,7 @@ class Commands:
         """Destroy the stack, keeping or deleting its data as declared."""
         removed = self._engine.destroy()
         self._workspace.authority_file.unlink(missing_ok=True)
-        _print(f"{removed} removed; nothing of stack {self._workspace.stack} runs")
+        _print(f"{removed} removed; stack {self._workspace.stack} is down")
         return 0
 
     def status(self) -> int:
@@ -198,7 +199,7 @@ class Commands:
             console.print(f"\nmonitoring {urls} {watching.status.value}", highlight=False)
         if certificates_due(resources):
             up = command("up", self._workspace.stack)
-            console.print(f"\ncertificates have to be renewed within half a year: run `{up}`")
+            console.print(f"\ncertificates must be renewed within six months: run `{up}`")
         deployment = read_outputs(self._engine.outputs())
         if deployment.replicates:
             console.print()
@@ -260,7 +261,7 @@ def main(arguments: list[str] | None = None) -> int:
         print(f"error: {error}", file=sys.stderr)  # noqa: T201 -- a command's output
         return _EXIT_FAILED
     except KeyboardInterrupt:
-        print("interrupted; run it again to go on", file=sys.stderr)  # noqa: T201 -- likewise
+        print("interrupted. Run the command again to continue.", file=sys.stderr)  # noqa: T201 -- likewise
         return _EXIT_INTERRUPTED
 
 
@@ -272,15 +273,15 @@ def _parser() -> argparse.ArgumentParser:
     commands = parser.add_subparsers(dest="command", required=True, metavar="COMMAND")
     described = {
         "preview": "show what `up` would change, or why it would be refused",
-        "up": "deploy the stack's topology, or heal it",
-        "finish": "finish an upgrade, after which there is no way back to the release before",
-        "reboot": "reboot the hosts one after another, as a new kernel needs it",
-        "rollback": "have hosts and pods run the release before this one",
-        "down": "destroy it; data is kept or removed as the stack file says",
-        "status": "show the nodes as they are now",
+        "up": "deploy or repair the stack",
+        "finish": "finalize an upgrade, after which you cannot roll back",
+        "reboot": "reboot the hosts one at a time, for example for a new kernel",
+        "rollback": "roll hosts and pods back to the previous release",
+        "down": "destroy the stack. The stack file determines whether data is kept",
+        "status": "show the current state of the nodes",
         "outputs": "print endpoints and credentials as JSON",
-        "env": "print what a shell needs for plain pulumi in the project",
-        "credentials": "print what a shell needs for S3 clients",
+        "env": "print the environment variables for running plain pulumi in the project",
+        "credentials": "print the environment variables for S3 clients",
     }
     for name, description in described.items():
         subparser = commands.add_parser(name, help=description, description=description)
@@ -300,9 +301,9 @@ def _parser() -> argparse.ArgumentParser:
             subparser.add_argument(
                 "--region",
                 default=None,
-                help="may be left out if there is one region or one endpoint for all",
+                help="optional if the stack has a single region or a shared endpoint",
             )
-            subparser.add_argument("--user", default=None, help="a declared user; default: root")
+            subparser.add_argument("--user", default=None, help="a declared user (default: root)")
     return parser
 
 

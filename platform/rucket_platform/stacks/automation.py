@@ -127,7 +127,9 @@ class Engine:
         found = self.last_outputs()
         if "regions" not in found:
             stack = self._workspace.stack
-            raise StackError(f"nothing runs in stack {stack}; run `{command('up', stack)}` first")
+            raise StackError(
+                f"nothing is running in stack {stack}, so run `{command('up', stack)}` first"
+            )
         return found
 
     def last_outputs(self) -> dict[str, Any]:
@@ -153,7 +155,7 @@ class Engine:
         """
         if not self._is_known():
             raise StackError(
-                f"stack {self._workspace.stack} has not been brought up yet; run "
+                f"stack {self._workspace.stack} has not been brought up yet, so run "
                 f"`{command('up', self._workspace.stack)}` first"
             )
 
@@ -183,12 +185,14 @@ class Engine:
     ) -> int:
         self._outputs_of_up = None
         if break_stale_locks(self._workspace):
-            self._progress.say("the last run was cut off: its lock is removed")
+            self._progress.say("the last run was interrupted, so its lock is removed")
         stack = self._stack()
         with _translated():
             dropped = drop_pending_operations(self._workspace, stack)
         if dropped:
-            self._progress.say(f"the last run was cut off: {dropped} operations are begun again")
+            self._progress.say(
+                f"the last run was interrupted, so {dropped} operations are restarted"
+            )
         log = EngineLog(self._workspace.engine_log)
         step = self._progress.step(f"{title} {self._workspace.stack}", usually=usually)
         # Ctrl-C also reaches the engine. Keep reading its output so that it can release its lock.
@@ -218,7 +222,7 @@ class Engine:
         return StackError(
             f"{title} {self._workspace.stack} failed:\n"
             + "\n".join(f"  {reason}" for reason in reasons)
-            + f"\n(all that the engine said: {self._workspace.engine_log})"
+            + f"\n(full engine output: {self._workspace.engine_log})"
         )
 
     def _stack(self) -> automation.Stack:
@@ -257,9 +261,9 @@ def _plain(error: automation.CommandError) -> str:
     # The engine has no error code for a wrong passphrase.
     if "incorrect passphrase" in text:
         return (
-            "the passphrase does not open this stack's secrets: the passphrase file is another "
-            "one than the stack was made with, or the stack file carries an encryptionsalt "
-            "from another machine (remove that line)"
+            "the passphrase does not open this stack's secrets. Either the stack was created "
+            "with a different passphrase file, or the stack file contains an encryptionsalt from "
+            "another machine. In that case, remove the encryptionsalt line."
         )
     _, _, standard_error = text.partition("stderr:")
     return standard_error.strip() or text.strip()

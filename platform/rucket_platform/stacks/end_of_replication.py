@@ -51,8 +51,8 @@ def require_one_that_stays(deployment: DeploymentOutputs, separate: frozenset[st
     names = [region.name for region in deployment.regions]
     if deployment.replicates and not separate & {*names} and {*names} - lost_regions():
         raise StackError(
-            f"no region of this stack would stay, and nothing would have what is in "
-            f"{', '.join(names)}: leave `replicate: true` and one of them in the stack file, run "
-            f"`up`, and take them out then. Or give up what would be lost: "
+            f"no region of this stack would remain to receive the data in {', '.join(names)}. "
+            "First leave `replicate: true` and one of these regions in the stack file and run "
+            "`up`, and then remove them. To discard the data instead, run: "
             f"{LOST_REGIONS}={shlex.quote(' '.join(names))} {command('up')}"
         )

@@ -118,11 +118,11 @@ def find_region(regions: tuple[RegionOutputs, ...], name: str | None) -> RegionO
     if name is None:
         if len(regions) == 1:
             return regions[0]
-        raise StackError(f"which region? REGION= one of {known}")
+        raise StackError(f"the stack has several regions. Set REGION to one of {known}")
     for region in regions:
         if region.name == name:
             return region
-    raise StackError(f"there is no region {name}; there are {known}")
+    raise StackError(f"there is no region {name}. Choose from: {known}")
 
 
 def as_json(

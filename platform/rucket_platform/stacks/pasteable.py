@@ -23,9 +23,14 @@ def lines_for_all(deployment: DeploymentOutputs) -> list[str]:
     lines = []
     if deployment.replicates and len(names) > 1:
         listed = f"{', '.join(names[:-1])} and {names[-1]}"
-        lines.append(f"{listed} are one deployment: what is written to one is read in all")
+        lines.append(
+            f"{listed} are one deployment: objects written to any region are readable in all "
+            "regions"
+        )
     if deployment.endpoint is not None:
-        lines.append(f"one endpoint, which leads to the first that is well: {deployment.endpoint}")
+        lines.append(
+            f"shared endpoint, which routes to the first healthy region: {deployment.endpoint}"
+        )
     lines += [f"{name.capitalize()}: {url}" for name, url in deployment.monitoring.items()]
     return lines
 

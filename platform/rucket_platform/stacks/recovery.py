@@ -63,12 +63,13 @@ def break_stale_locks(workspace: Workspace) -> bool:
         if lock.hostname != socket.gethostname():
             raise StackError(
                 f"stack {workspace.stack} was locked on host {lock.hostname} at {lock.timestamp}. "
-                f"If nobody works on it there, remove {lock.path}"
+                f"If no operation is running on that host, remove {lock.path}"
             )
         if _is_engine(lock.pid):
             raise StackError(
                 f"stack {workspace.stack} is being worked on by process {lock.pid} since "
-                f"{lock.timestamp}; wait for it, or end it (kill {lock.pid}) and try again"
+                f"{lock.timestamp}. Wait for the process to finish, or stop it (kill {lock.pid}) "
+                "and try again."
             )
     for lock in stale:
         lock.path.unlink(missing_ok=True)

@@ -71,8 +71,8 @@ def replication_table(reports: tuple[RegionReport, ...]) -> Table:
 def lines_for_separate(reports: tuple[RegionReport, ...], stack: str) -> list[str]:
     """Return a hint for each region that has existing data and must be joined manually."""
     return [
-        f"{report.name} has data from before, and goes on by itself until you join it to the "
-        f'others: eval "$({command("credentials", stack, region=report.name)})" && '
+        f"{report.name} has existing data and does not replicate until you join it to the "
+        f'deployment: eval "$({command("credentials", stack, region=report.name)})" && '
         f"{program('rucket')} geo join -e {report.endpoint}"
         for report in reports
         if report.status is not None and not report.status.is_joined

@@ -31,10 +31,10 @@ def line_for_unfinished(names: list[str], stack: str, *, has_rollback: bool) -> 
         stack: The name of the stack.
         has_rollback: Whether the stack supports the `rollback` command.
     """
-    back = f"`{command('rollback', stack)}`" if has_rollback else "the release before"
+    back = f"`{command('rollback', stack)}`" if has_rollback else "the previous release"
     return (
-        f"upgrade of {', '.join(names)} not finished: `{command('finish', stack)}` once "
-        f"you are satisfied; until then {back} goes back"
+        f"upgrade of {', '.join(names)} not finished: `{command('finish', stack)}` once you are "
+        f"satisfied. Until then, you can roll back with {back}"
     )
 
 
@@ -64,8 +64,8 @@ def _require_one_release(regions: Iterable[RegionOutputs]) -> None:
     behind = [name for name, versions in known.items() if min(versions) < newest]
     if behind:
         raise StackError(
-            f"nodes of {', '.join(behind)} run an earlier release: run `{command('up')}` first; "
-            f"no upgrade was finished"
+            f"nodes of {', '.join(behind)} run an earlier release: run `{command('up')}` first. "
+            "No upgrade was finalized."
         )
 
 

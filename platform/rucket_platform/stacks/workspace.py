@@ -168,7 +168,7 @@ def open_workspace(stack: str | None) -> Workspace:
 def missing_stack_file(workspace: Workspace) -> StackError:
     """Return the error for a missing stack file, listing the available stacks."""
     known = ", ".join(stack_files(workspace.stack_file.parent)) or "(none)"
-    return StackError(f"there is no {workspace.stack_file}; stacks are {known}")
+    return StackError(f"there is no {workspace.stack_file}. Available stacks: {known}")
 
 
 def _has_own_backend(workspace: Workspace) -> bool:
@@ -215,14 +215,15 @@ def prepare(workspace: Workspace) -> None:
         return
     if workspace.shared_passphrase_file is not None:
         raise StackError(
-            f"{workspace.passphrase_file} isn't there: it has the passphrase that you and your "
-            f"colleagues share (a new one: openssl rand -base64 32)"
+            f"{workspace.passphrase_file} does not exist. The file must contain the passphrase "
+            "that your team shares. To generate a new passphrase, run: openssl rand -base64 32"
         )
     if workspace.checkpoint.exists():
         raise StackError(
-            f"{workspace.passphrase_file} is gone, and without it the secrets of the stack can't "
-            f"be read. Put it back. Or start over: end what runs, remove {workspace.backend}, "
-            f"and run `up`; data and credentials beside the nodes are taken up again"
+            f"{workspace.passphrase_file} is gone, so the stack's secrets can't be read. Restore "
+            "the file. To start over instead, stop the running nodes, remove "
+            f"{workspace.backend}, and run `up`, which reuses the data and credentials in the "
+            "nodes' directories."
         )
     write_private(workspace.passphrase_file, secrets.token_urlsafe(_PASSPHRASE_BYTES) + "\n")
 

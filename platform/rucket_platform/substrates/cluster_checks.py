@@ -145,7 +145,7 @@ class _Cluster:
             is_repairing = missing or any(backlog.is_counting for backlog in backlogs)
             return Obstacle(reason, missing if is_repairing else None)
         problems = list(filter(None, map(self._neighbours.host_problem, down)))
-        remedy = " ".join(problems) or "Bring it back first."
+        remedy = " ".join(problems) or "Restore the unavailable nodes first."
         return Obstacle(
             f"{', '.join(down)} isn't ready. {reason} {remedy}", is_host_off=bool(problems)
         )

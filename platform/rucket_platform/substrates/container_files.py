@@ -69,8 +69,8 @@ class ContainerFiles:
             return None
         if body.get("format_version") != _FORMAT_VERSION:
             raise SubstrateError(
-                f"{self.record} has format_version {body.get('format_version')}, "
-                f"known is {_FORMAT_VERSION}; use the version that wrote it"
+                f"{self.record} has format_version {body.get('format_version')}, but this release "
+                f"supports only {_FORMAT_VERSION}. Use the version that wrote the file."
             )
         return ContainerRecord(
             container_id=body["container_id"],

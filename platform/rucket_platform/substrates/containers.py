@@ -136,9 +136,13 @@ def _engine() -> Iterator[DockerClient]:
     try:
         yield client
     except APIError as error:
-        raise SubstrateError(f"the container engine: {error.explanation or error}") from error
+        raise SubstrateError(
+            f"the container engine failed: {error.explanation or error}"
+        ) from error
     except RequestException as error:
-        raise SubstrateError(f"the container engine went away: {error}; try again") from error
+        raise SubstrateError(
+            f"the connection to the container engine was lost: {error}. Try again."
+        ) from error
     finally:
         client.close()
 
@@ -170,7 +174,7 @@ def _status(
         wait_until(
             lambda: probe(endpoint, timeout_s=_PROBE_TIMEOUT_S) is Health.READY,
             timeout_s=_OBSERVE_PATIENCE_S,
-            what="the node to answer",
+            what="the node to respond",
         )
     except WaitTimeout:
         return NodeStatus.NOT_READY, pid
@@ -225,9 +229,9 @@ def _create(engine: DockerClient, plan: NodePlan, user: int) -> Container:
         return engine.containers.create(plan.image, **options)
     except ImageNotFound:
         raise SubstrateError(
-            f"{_name(plan)}: the engine has no image {plan.image}; build it "
-            f"({user_command('image')}) or pull it (docker pull {plan.image}), "
-            f"or name another one in the stack file"
+            f"{_name(plan)}: the engine has no image {plan.image}. Build the image "
+            f"({user_command('image')}), pull it (docker pull {plan.image}), or name another "
+            "image in the stack file."
         ) from None
 
 

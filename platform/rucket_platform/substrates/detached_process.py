@@ -114,7 +114,7 @@ class DetachedProcess:
             reason, exit_code = f"it ended with exit code {process.returncode}", process.returncode
         raise NodeStartFailed(
             self.title,
-            f"{reason} (all of its log: {self.files.log})",
+            f"{reason} (full log: {self.files.log})",
             exit_code=exit_code,
             log_tail=self.files.log_tail(since_bytes=log_start, lines=_LOG_TAIL_LINES),
         )
@@ -169,7 +169,7 @@ def _wait_gone(family: list[psutil.Process], *, timeout_s: float) -> None:
     wait_until(
         lambda: all(_is_gone(member) for member in family),
         timeout_s=timeout_s,
-        what=f"processes {[member.pid for member in family]} to end",
+        what=f"processes {[member.pid for member in family]} to exit",
     )
 
 

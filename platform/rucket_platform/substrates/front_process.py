@@ -110,7 +110,9 @@ class FrontProcesses:
             return NodeStatus.DEAD, None
         try:
             wait_until(
-                lambda: _listens(plan), timeout_s=_OBSERVE_PATIENCE_S, what="the front to listen"
+                lambda: _listens(plan),
+                timeout_s=_OBSERVE_PATIENCE_S,
+                what="the load balancer to listen",
             )
         except WaitTimeout:
             return NodeStatus.NOT_READY, process.pid

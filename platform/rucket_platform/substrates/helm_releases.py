@@ -148,7 +148,7 @@ def _helm(
             timeout=timeout_s,
         )
     except subprocess.TimeoutExpired as error:
-        raise SubstrateError(f"{plan.pods.title}: no answer within {timeout_s:.0f} s") from error
+        raise SubstrateError(f"{plan.pods.title}: no response within {timeout_s:.0f} s") from error
 
 
 def _info(plan: ReleasePlan) -> dict[str, Any] | None:
@@ -164,20 +164,20 @@ def _info(plan: ReleasePlan) -> dict[str, Any] | None:
 def _advice(plan: ReleasePlan, reason: str) -> str:
     """Return advice for a failed install or upgrade."""
     if _UNREACHABLE in reason:
-        return "`kubectl config get-contexts` shows what `kubernetes.context` may be"
+        return "`kubectl config get-contexts` lists the valid values of `kubernetes.context`"
     if _ADDRESS_REFUSED in reason:
         return (
-            "`region_address` is a free address of this Kubernetes' Services, or that of a load "
-            "balancer with `values: {geo: {service: {type: LoadBalancer}}}`, as regions in two "
-            "Kubernetes need it"
+            "`region_address` must be a free Service address in this Kubernetes cluster. For "
+            "regions in two Kubernetes clusters, use the address of a load balancer with "
+            "`values: {geo: {service: {type: LoadBalancer}}}`"
         )
     kubectl, helm = f"kubectl -n {plan.namespace}", f"helm -n {plan.namespace}"
     if plan.context is not None:
         kubectl += f" --context {plan.context}"
         helm += f" --kube-context {plan.context}"
     commands = (
-        f"`{kubectl} get pods,events` says more, and "
-        f"`{helm} rollback {plan.name}` ends an upgrade that was cut off"
+        f"`{kubectl} get pods,events` shows details, and `{helm} rollback {plan.name}` reverts an "
+        "interrupted upgrade"
     )
     return "; ".join([*_troubles(plan), commands])
 
@@ -193,4 +193,7 @@ def _troubles(plan: ReleasePlan) -> list[str]:
 
 def _reason(done: subprocess.CompletedProcess[str]) -> str:
     lines = [line for line in done.stderr.splitlines() if not line.startswith("level=")]
-    return " ".join(lines).removeprefix("Error: ").strip() or f"helm ended with {done.returncode}"
+    return (
+        " ".join(lines).removeprefix("Error: ").strip()
+        or f"helm exited with code {done.returncode}"
+    )

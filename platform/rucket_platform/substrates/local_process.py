@@ -87,7 +87,7 @@ class LocalProcesses:
             wait_until(
                 lambda: probe(endpoint, timeout_s=_PROBE_TIMEOUT_S) is Health.READY,
                 timeout_s=_OBSERVE_PATIENCE_S,
-                what="the node to answer",
+                what="the node to respond",
             )
         except WaitTimeout:
             return NodeStatus.NOT_READY, process.pid

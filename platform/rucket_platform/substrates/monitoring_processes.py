@@ -105,10 +105,10 @@ class MonitoringProcesses:
         for program in _installed(plan):
             if not program.command:
                 raise SubstrateError(
-                    "Prometheus isn't installed, which `monitoring` of the stack file wants: "
-                    "`sudo apt install prometheus` on Debian and Ubuntu, "
-                    "`brew install prometheus` on a Mac, or have its release on PATH "
-                    "(https://prometheus.io/download)"
+                    "Prometheus isn't installed, but `monitoring` in the stack file requires it. "
+                    "Run `sudo apt install prometheus` on Debian and Ubuntu or `brew install "
+                    "prometheus` on macOS, or put a release on PATH "
+                    "(https://prometheus.io/download)."
                 )
             program.files.prepare()
             with program.files.locked():

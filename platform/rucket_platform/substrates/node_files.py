@@ -118,8 +118,8 @@ class NodeFiles:
             return None
         if body.get("format_version") != _FORMAT_VERSION:
             raise SubstrateError(
-                f"{self.record} has format_version {body.get('format_version')}, "
-                f"known is {_FORMAT_VERSION}; use the version that wrote it"
+                f"{self.record} has format_version {body.get('format_version')}, but this release "
+                f"supports only {_FORMAT_VERSION}. Use the version that wrote the file."
             )
         return NodeRecord(
             process=ProcessIdentity(int(body["pid"]), float(body["started_at"])),
@@ -163,8 +163,8 @@ class NodeFiles:
         if delete_data:
             if self.directory.is_relative_to(data_dir) or Path.home().is_relative_to(data_dir):
                 raise SubstrateError(
-                    f"won't delete {data_dir}: it holds more than a node's data; "
-                    f"set data: keep, and remove by hand what nobody needs"
+                    f"won't delete {data_dir}: the directory holds more than a node's data. Set "
+                    "data: keep, and delete the unneeded files yourself."
                 )
             data_directories.delete(data_dir)
             data_directories.delete(self.directory)

@@ -46,7 +46,9 @@ class Pods:
         """Return a kubectl command line for the release's namespace and context."""
         kubectl = shutil.which("kubectl")
         if kubectl is None:
-            raise SubstrateError("kubectl isn't on PATH: https://kubernetes.io/docs/tasks/tools")
+            raise SubstrateError(
+                "kubectl is not on PATH. Install it from https://kubernetes.io/docs/tasks/tools"
+            )
         context = () if self.context is None else ("--context", self.context)
         return [kubectl, "--namespace", self.namespace, *context, *arguments]
 
@@ -62,7 +64,7 @@ class Pods:
                 timeout=_TIMEOUT_S,
             )
         except subprocess.TimeoutExpired as error:
-            raise SubstrateError(f"{self.title}: no answer within {_TIMEOUT_S:.0f} s") from error
+            raise SubstrateError(f"{self.title}: no response within {_TIMEOUT_S:.0f} s") from error
         if done.returncode != 0:
             raise SubstrateError(f"{self.title}: {done.stderr.strip()}")
         return done.stdout

@@ -114,7 +114,7 @@ def describe_holder(port: int) -> str:
             and connection.laddr[1] == port
         ):
             return _describe(connection.pid)
-    return "a process that is just ending"
+    return "a process that is exiting"
 
 
 def _describe(pid: int | None) -> str:

@@ -83,7 +83,7 @@ def turn_to_restart(plan: NodePlan, neighbours: Neighbours) -> Iterator[bool]:
         with neighbours.deployment_lock():
             yield False
     elif _needs_turn(plan, neighbours):
-        title = f"node {plan.region}/{plan.name} goes on as it was: it has to restart, and cannot"
+        title = f"node {plan.region}/{plan.name} was left unchanged: it has to restart, but cannot"
         with turn_to_stop(plan, neighbours, title):
             yield True
     else:
@@ -166,7 +166,7 @@ def is_down(neighbours: Neighbours, members: list[str]) -> bool:
         wait_until(
             lambda: bool(neighbours.ready(members)),
             timeout_s=_ELECTION_PATIENCE_S,
-            what="any member to be ready",
+            what="any node to be ready",
         )
     except WaitTimeout:
         return True

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 def add_options(parser: argparse.ArgumentParser) -> None:
     """Add --endpoint, --users, --s3-region, --stack and --region."""
     group = parser.add_argument_group(
-        "target", "a Rucket is started for the run if neither is given"
+        "target", "if neither option is given, a Rucket server is started for the run"
     )
     which = group.add_mutually_exclusive_group()
     which.add_argument("--endpoint", metavar="URL", help="any S3 server")
@@ -37,8 +37,8 @@ def add_options(parser: argparse.ArgumentParser) -> None:
         "--users",
         metavar="FILE",
         type=Path,
-        help="the endpoint's accounts, in TOML ([[users]] name, access_key, secret_key …); "
-        "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY if not given",
+        help="TOML file with the endpoint's accounts ([[users]] name, access_key, secret_key …). "
+        "Default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
     )
     group.add_argument(
         "--s3-region",
@@ -49,7 +49,8 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     group.add_argument(
         "--region",
         metavar="NAME",
-        help="of the stack; where regions replicate, their one endpoint or the first if not given",
+        help="region of the stack. For replicating regions, the default is their shared endpoint "
+        "or the first region",
     )
 
 
@@ -76,7 +77,7 @@ def chosen_target(
     """
     if options.endpoint is None and options.stack is None:
         with own_server(settings, users) as server:
-            progress.say("starting a Rucket for this run")
+            progress.say("starting a Rucket server for this run")
             yield server.start()
         return
     if options.stack is not None:
@@ -94,7 +95,7 @@ def endpoint_target(endpoint: str, s3_region: str, users_file: Path | None) -> T
         TargetError: No accounts were given, or the users file is invalid.
     """
     if not endpoint.startswith(("http://", "https://")):
-        raise TargetError(f"{endpoint} is not a URL; an endpoint looks like http://127.0.0.1:9000")
+        raise TargetError(f"{endpoint} is not a URL. Use an endpoint such as http://127.0.0.1:9000")
     if users_file is not None:
         accounts = read_users_file(users_file)
     else:
@@ -107,6 +108,6 @@ def _account_of_environment() -> Account:
         return Account("main", os.environ["AWS_ACCESS_KEY_ID"], os.environ["AWS_SECRET_ACCESS_KEY"])
     except KeyError as error:
         raise TargetError(
-            "an endpoint needs accounts: give --users FILE, or set AWS_ACCESS_KEY_ID and "
-            "AWS_SECRET_ACCESS_KEY"
+            "an endpoint needs accounts. Pass --users FILE, or set AWS_ACCESS_KEY_ID and "
+            "AWS_SECRET_ACCESS_KEY."
         ) from error

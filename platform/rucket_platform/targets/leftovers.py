@@ -32,10 +32,12 @@ def remove_buckets(connections: Iterable[Connection], prefix: str, progress: Pro
             try:
                 names = [name for name in buckets.names() if name.startswith(prefix)]
             except ServerUnreachable as error:
-                progress.say(f"what is left behind isn't known: {error}")
+                progress.say(f"cannot check for data that was left behind: {error}")
                 break
             except PlatformError as error:
-                progress.say(f"what is left behind on {connection.endpoint} isn't known: {error}")
+                progress.say(
+                    f"cannot check for data that was left behind on {connection.endpoint}: {error}"
+                )
                 continue
         # Accounts may see each other's buckets. Report each bucket at most once.
         for name in names:

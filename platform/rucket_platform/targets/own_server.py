@@ -117,7 +117,7 @@ class OwnServer:
         """
         pid = self._substrate.ensure(self.plan).pid
         if pid is None:
-            raise TargetError(f"the server in {self.plan.directory} ended right after it started")
+            raise TargetError(f"the server in {self.plan.directory} exited right after it started")
         if not self._accounts:
             self._accounts = self._make_users()
         return Target(
@@ -212,7 +212,7 @@ class OwnServer:
             found.append(root.canonical_id if root is not None else "")
             return True
 
-        wait_until(is_answered, timeout_s=_START_TIMEOUT_S, what=f"{self.plan.name} to answer")
+        wait_until(is_answered, timeout_s=_START_TIMEOUT_S, what=f"{self.plan.name} to respond")
         return found[0]
 
 

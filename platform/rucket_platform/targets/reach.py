@@ -23,7 +23,9 @@ def check_reach(target: Target) -> None:
             with Buckets(target.connection(account)) as buckets:
                 buckets.names()
         except ServerUnreachable as error:
-            raise TargetError(f"nothing answers at {target.endpoint}: {error.__cause__}") from error
+            raise TargetError(
+                f"no server responds at {target.endpoint}: {error.__cause__}"
+            ) from error
         except ResourceRefused as error:
             raise TargetError(
                 f"{target.endpoint} refuses the keys of {account.name} "

@@ -44,9 +44,9 @@ def stack_target(stack: str, region_name: str | None, progress: Progress) -> Tar
         if region.pods is None or not target.endpoint.endswith(".svc"):
             raise
         raise StackError(
-            f"{target.endpoint} is reached only inside of Kubernetes: name the URL of its ingress "
-            f"or load balancer as `kubernetes.endpoint` of region {region.name}, and run "
-            f"`{command('up', stack)}`"
+            f"{target.endpoint} is reachable only inside Kubernetes. Set `kubernetes.endpoint` of "
+            f"region {region.name} to the URL of its ingress or load balancer, and run "
+            f"`{command('up', stack)}`."
         ) from error
 
 

@@ -39,10 +39,10 @@ def read_users_file(path: Path) -> tuple[Account, ...]:
     try:
         content = read_toml(path)
     except UnreadableFile as error:
-        raise TargetError(f"the users file: {error}") from error
+        raise TargetError(f"cannot read the users file: {error}") from error
     entries = content.get("users")
     if set(content) != {"users"} or not isinstance(entries, list) or not entries:
-        raise TargetError(f"{path} needs [[users]] entries, and nothing else")
+        raise TargetError(f"{path} must contain [[users]] entries and nothing else")
     accounts = tuple(_account(path, number, entry) for number, entry in enumerate(entries))
     names = [account.name for account in accounts]
     if len(set(names)) < len(names):
@@ -56,11 +56,11 @@ def _account(path: Path, number: int, entry: Any) -> Account:
         raise TargetError(f"{where} is not a table")
     if unknown := sorted(set(entry) - set(_FIELDS)):
         raise TargetError(
-            f"{where} has the unknown key {unknown[0]}; there are {', '.join(_FIELDS)}"
+            f"{where} has the unknown key {unknown[0]}. The known keys are {', '.join(_FIELDS)}"
         )
     for key in _REQUIRED:
         if not entry.get(key):
             raise TargetError(f"{where} has no {key}")
     if wrong := [key for key, value in entry.items() if not isinstance(value, str)]:
-        raise TargetError(f"{where}: {wrong[0]} is not a text")
+        raise TargetError(f"{where}: {wrong[0]} is not a string")
     return Account(**{_FIELDS[key]: value for key, value in entry.items()})

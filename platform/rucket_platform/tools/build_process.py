@@ -87,7 +87,7 @@ def _end(process: subprocess.Popen[str]) -> None:
             wait_until(
                 lambda: not _group_runs(process.pid),
                 timeout_s=_END_TIMEOUT_S,
-                what="the killed processes to end",
+                what="the killed processes to exit",
             )
     process.stdout.close()
 

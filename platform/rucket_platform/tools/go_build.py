@@ -100,7 +100,7 @@ def _find_go(what: str, otherwise: str = "") -> str:
 
 
 def _build(go: str, module: Module, destination: Path, show: Callable[[str], None]) -> None:
-    show(f"{module.executable}: getting its modules")
+    show(f"{module.executable}: downloading Go modules")
     linker_flags = "-s -w"
     if module.version_variable:
         linker_flags += f" -X {module.version_variable}=v{module.version}"

@@ -40,16 +40,20 @@ def ensure_helm(progress: Progress) -> Path | str:
         return helm
     micromamba = shutil.which("micromamba")
     if micromamba is None:
-        raise ToolError(f"helm isn't on PATH, nor is micromamba to get it: {_ADVICE}")
+        raise ToolError(f"neither helm nor micromamba is on PATH. To continue, {_ADVICE}")
     package = f"kubernetes-helm={HELM_VERSION}"
     with progress.step(f"installing Helm {HELM_VERSION}, once", usually="some seconds"):
         command = [micromamba, "create", "--yes", "--prefix", str(kept), "--channel", "conda-forge"]
         try:
             code, said = run_build([*command, package], timeout_s=_INSTALL_S)
         except (OSError, subprocess.TimeoutExpired) as error:
-            raise ToolError(f"micromamba can't install Helm: {error}; {_ADVICE}") from error
+            raise ToolError(
+                f"micromamba can't install Helm: {error}. To continue, {_ADVICE}"
+            ) from error
         if code != 0:
-            raise ToolError(f"micromamba can't install Helm; {_ADVICE}\n{said[-2000:]}")
+            raise ToolError(
+                f"micromamba can't install Helm. To continue, {_ADVICE}\n{said[-2000:]}"
+            )
     return helm
 
 

@@ -100,7 +100,9 @@ def _install(destination: Path, progress: Progress, releases_url: str) -> str:
 
 def _fill(directory: Path, progress: Progress, releases_url: str) -> str:
     try:
-        with progress.step(f"getting Pulumi {PULUMI_VERSION}", usually="under a minute") as show:
+        with progress.step(
+            f"downloading Pulumi {PULUMI_VERSION}", usually="under a minute"
+        ) as show:
             download_release(directory, show, releases_url=releases_url)
     except ToolError as error:
         progress.say(f"official release skipped: {error}")
@@ -120,6 +122,6 @@ def _exclusive(path: Path, progress: Progress) -> Iterator[None]:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            progress.say("another process is installing the tools; waiting for it")
+            progress.say("waiting for another process that is installing the tools")
             fcntl.flock(lock, fcntl.LOCK_EX)
         yield

@@ -50,7 +50,9 @@ def download_release(
     except httpx.HTTPError as error:
         raise ToolError(f"{releases_url} can't be reached ({error})") from error
     if digest != announced:
-        raise ToolError(f"{archive} has SHA-256 {digest}, announced was {announced}")
+        raise ToolError(
+            f"{archive} has SHA-256 {digest}, but the published checksum is {announced}"
+        )
     _unpack(path, destination)
 
 
@@ -91,7 +93,7 @@ def _extract(tar: tarfile.TarFile, member: str, executable: Path) -> None:
     """Extract a single file to a fixed path, ignoring any other paths in the archive."""
     content = tar.extractfile(member)
     if content is None:
-        raise tarfile.TarError(f"{member} is no file")
+        raise tarfile.TarError(f"{member} is not a regular file")
     with executable.open("wb") as file:
         shutil.copyfileobj(content, file)
     executable.chmod(0o755)

@@ -24,6 +24,6 @@ def check_directories(topology: Topology) -> None:
             if taken.setdefault(directory, place) != place:
                 raise TopologyError(
                     f"{place}.devices[0].path",
-                    f"{path!r} is also the data directory of {taken[directory]}; give each node "
-                    "its own directory",
+                    f"{path!r} is also the data directory of {taken[directory]}. Give each node "
+                    "its own directory.",
                 )

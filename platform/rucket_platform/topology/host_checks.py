@@ -42,19 +42,22 @@ def check_hosts(topology: Topology) -> None:
         for position, node in enumerate(region.nodes):
             path = f"regions[{region_position}].nodes[{position}].host"
             if node.host is None:
-                raise TopologyError(path, f"is missing; hosts are {', '.join(sorted(known))}")
+                raise TopologyError(
+                    path, f"is missing. Choose one of the hosts {', '.join(sorted(known))}"
+                )
             if node.host not in known:
                 raise TopologyError(path, f"there is no {node.host!r} among the hosts")
             if node.host in nodes:
                 raise TopologyError(
                     path,
-                    f"host {node.host} has node {nodes[node.host]} already; a host has one node",
+                    f"host {node.host} already has node {nodes[node.host]}, and a host can run "
+                    "only one node",
                 )
             location = node.settings.get("cluster", {}).get("location")
             if location is not None and topology.host_of(node).location is not None:
                 raise TopologyError(
                     f"{path.removesuffix('.host')}.settings.cluster.location",
-                    f"is set by the location of host {node.host}; remove one of the two",
+                    f"is set by the location of host {node.host}. Remove one of the two settings.",
                 )
             nodes[node.host] = f"{region.name}/{node.name}"
     _check_endpoint_hosts(topology, nodes.keys())
@@ -71,9 +74,9 @@ def check_host(host: Host, path: str) -> None:
         "address": (_ADDRESS, "an IP address or a name"),
         "private_address": (_ADDRESS, "an IP address or a name"),
         "user": (_USER, "the name of a user"),
-        "jump_host": (_JUMP_HOST, "USER@HOST:PORT, as `ssh -J` takes it"),
+        "jump_host": (_JUMP_HOST, "USER@HOST:PORT, as for `ssh -J`"),
         "location": (_LOCATION, "as zone=a,rack=7"),
-        "host_key": (_HOST_KEY, "a public key, as `ssh-keyscan` prints it behind the address"),
+        "host_key": (_HOST_KEY, "a public key, as `ssh-keyscan` prints it after the address"),
         "runtime": (_RUNTIME, "python, podman or docker"),
     }
     for key, (pattern, form) in patterns.items():
@@ -87,15 +90,15 @@ def check_host(host: Host, path: str) -> None:
 def _check_endpoint_hosts(topology: Topology, with_nodes: Collection[str]) -> None:
     names = topology.endpoint_hosts
     if topology.endpoint_port is not None and not names:
-        raise TopologyError("endpoint.hosts", "is missing; list the hosts to run it on")
+        raise TopologyError("endpoint.hosts", "is missing. List the hosts that run the endpoint.")
     for position, name in enumerate(names):
         path = f"endpoint.hosts[{position}]"
         if name not in with_nodes:
             raise TopologyError(
-                path, f"{name!r} is no host with a node; choose a host that runs a node"
+                path, f"{name!r} is not a host with a node. Choose a host that runs a node."
             )
         if name in names[:position]:
-            raise TopologyError(path, f"{name!r} is there twice")
+            raise TopologyError(path, f"{name!r} is listed twice")
 
 
 def _refuse_hosts(topology: Topology) -> None:

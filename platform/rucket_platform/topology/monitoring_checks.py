@@ -29,8 +29,8 @@ def check_monitoring(topology: Topology) -> None:
         if monitoring != Monitoring():
             raise TopologyError(
                 "monitoring",
-                "has no settings in Kubernetes, where the Prometheus operator manages them; "
-                "use monitoring: {}",
+                "has no settings in Kubernetes, where the Prometheus operator manages them. Use "
+                "monitoring: {}",
             )
         return
     check_port(monitoring.port, "monitoring.port")
@@ -47,7 +47,8 @@ def check_monitoring(topology: Topology) -> None:
         raise TopologyError("monitoring.host", "needs substrate: hosts")
     if monitoring.host not in {host.name for host in topology.hosts}:
         raise TopologyError(
-            "monitoring.host", f"there is no {monitoring.host!r} among the hosts; declare it there"
+            "monitoring.host",
+            f"there is no {monitoring.host!r} among the hosts. Declare it in `hosts`.",
         )
 
 

@@ -54,8 +54,8 @@ def _check_ports_of_machine(topology: Topology, nodes: list[tuple[str, Node, boo
             if port in taken:
                 raise TopologyError(
                     f"{path}.cluster_port",
-                    f"the cluster uses ports {node.cluster_ports[0]} and {node.cluster_ports[1]}"
-                    f", but port {port} is also {taken[port]}; choose another cluster_port",
+                    f"the cluster uses ports {node.cluster_ports[0]} and {node.cluster_ports[1]}, "
+                    f"but port {port} is also {taken[port]}. Choose another cluster_port.",
                 )
             taken[port] = f"{path}.cluster_port"
     for path, node, _ in nodes:
@@ -73,7 +73,7 @@ def _check_geo_port(node: Node, path: str, taken: dict[int, str], *, replicate: 
     if not replicate:
         if node.geo_port is not None:
             raise TopologyError(
-                f"{path}.geo_port", "is for regions that replicate; set replicate: true"
+                f"{path}.geo_port", "applies only to replicating regions. Set replicate: true"
             )
         return
     port = node.port_for_regions
@@ -81,6 +81,6 @@ def _check_geo_port(node: Node, path: str, taken: dict[int, str], *, replicate: 
     if port in taken:
         raise TopologyError(
             f"{path}.geo_port",
-            f"replication uses port {port}, which is also {taken[port]}; choose another geo_port",
+            f"replication uses port {port}, which is also {taken[port]}. Choose another geo_port.",
         )
     taken[port] = f"{path}.geo_port"

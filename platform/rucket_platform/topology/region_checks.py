@@ -39,8 +39,8 @@ def check_region(region: Region, path: str, *, loopback: bool) -> None:
     if node_count != 1 and node_count < MEMBER_COUNT_MIN:
         raise TopologyError(
             f"{path}.nodes" if region.kubernetes is None else f"{path}.kubernetes.replicas",
-            f"{node_count} nodes declared; a region has 1, or 3 and more, because two "
-            "nodes cannot survive the loss of either",
+            f"{node_count} nodes declared, but a region has 1, or 3 and more, because two nodes "
+            "cannot survive the loss of either",
         )
     check_unique([node.name for node in region.nodes], f"{path}.nodes", "name")
     for position, node in enumerate(region.nodes):
@@ -57,12 +57,13 @@ def _check_node(node: Node, path: str, *, has_members: bool) -> None:
     check_port(node.metrics_port, f"{path}.metrics_port")
     if node.cluster_port is not None and not has_members:
         raise TopologyError(
-            f"{path}.cluster_port", "is for the nodes of a region that has several; leave it out"
+            f"{path}.cluster_port", "applies only to a region that has several nodes. Remove it."
         )
     if has_members and not 1 <= node.cluster_ports[0] < PORT_MAX:
         raise TopologyError(
             f"{path}.cluster_port",
-            f"{node.cluster_ports[0]} is not a port with one above it (1 to {PORT_MAX - 1})",
+            f"{node.cluster_ports[0]} is not a port from 1 to {PORT_MAX - 1}. The cluster also "
+            "uses the next higher port.",
         )
     _check_devices(node, f"{path}.devices")
 
@@ -71,8 +72,8 @@ def _check_devices(node: Node, path: str) -> None:
     if not node.devices or (len(node.devices) > 1 and node.host is None):
         raise TopologyError(
             path,
-            f"{len(node.devices)} devices declared; declare one, the node's data directory. "
-            "Only a node on a host can have more",
+            f"{len(node.devices)} devices declared, but only a node on a host can have several, "
+            "so declare one device as the node's data directory",
         )
     directories: list[PurePosixPath] = []
     for position, device in enumerate(node.devices):
@@ -90,12 +91,13 @@ def _check_devices(node: Node, path: str) -> None:
         for index, other in enumerate(directories):
             if directory.is_relative_to(other) or other.is_relative_to(directory):
                 raise TopologyError(
-                    place, f"{device.path!r} overlaps {path}[{index}]; use separate directories"
+                    place, f"{device.path!r} overlaps {path}[{index}]. Use separate directories."
                 )
         directories.append(directory)
     if all(device.draining or device.weight == 0 for device in node.devices):
         raise TopologyError(
-            path, "all devices are draining or have weight 0; leave one that accepts new data"
+            path,
+            "all devices are draining or have weight 0. At least one device must accept new data.",
         )
 
 
@@ -105,8 +107,8 @@ def _check_credentials(credentials: Credentials, path: str, *, loopback: bool) -
     if credentials.are_default and not loopback:
         raise TopologyError(
             path,
-            "the default credentials are allowed on loopback only; "
-            "leave them out to generate random credentials",
+            "the default credentials are allowed on loopback only. Omit them to generate random "
+            "credentials.",
         )
 
 
@@ -122,14 +124,14 @@ def _check_buckets(region: Region, path: str) -> None:
         if "encryption" in bucket.settings and not has_keys:
             raise TopologyError(
                 f"{path}.buckets[{position}].encryption",
-                "needs a key to encrypt with; set settings.storage.encryption.master_key",
+                "needs an encryption key. Set settings.storage.encryption.master_key.",
             )
         for place, name in _references(bucket.settings, f"{path}.buckets[{position}]"):
             if name not in {user.name for user in region.users}:
                 raise TopologyError(place, f"there is no {name!r} among the region's users")
             if any(user.name == name and user.policy is not None for user in region.users):
                 raise TopologyError(
-                    place, f"user {name!r} has a policy; grant the access in that policy instead"
+                    place, f"user {name!r} has a policy. Grant the access in that policy instead."
                 )
 
 

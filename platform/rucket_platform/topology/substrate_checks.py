@@ -29,14 +29,14 @@ def check_containers(topology: Topology) -> None:
             raise TopologyError(
                 f"{path}.credentials",
                 "a server in a container cannot see client addresses, so it refuses the default "
-                "credentials; leave them out to generate random credentials",
+                "credentials. Omit them to generate random credentials.",
             )
         for place, section, key, _ in settings_in(region, path):
             if (section, key) in _PATHS:
                 raise TopologyError(
                     place,
-                    "names a file of this machine, which a container doesn't see; "
-                    "run this region's nodes as processes",
+                    "names a file on this machine, which a container doesn't see. Run this "
+                    "region's nodes as processes.",
                 )
 
 
@@ -45,7 +45,7 @@ def check_kubernetes(topology: Topology) -> None:
     if topology.endpoint_port is not None:
         raise TopologyError(
             "endpoint",
-            "is a process of this machine; in Kubernetes, clients use a Service or Ingress",
+            "runs as a process on this machine. In Kubernetes, clients use a Service or Ingress.",
         )
     for position, region in enumerate(topology.regions):
         path, pods = f"regions[{position}]", region.kubernetes
@@ -67,12 +67,12 @@ def check_kubernetes(topology: Topology) -> None:
                     continue
                 raise TopologyError(
                     f"{path}.settings.{section}.{key}",
-                    "would be readable in a ConfigMap; take it from a Secret, by existingSecret "
-                    "or extraEnv of the chart in kubernetes.values",
+                    "would be readable in a ConfigMap. Load the value from a Secret with the "
+                    "chart's existingSecret or extraEnv in kubernetes.values.",
                 )
 
 
 def _check_region_address(address: str | None, path: str) -> None:
     if address is None:
-        raise TopologyError(path, "is missing: other regions reach this one there")
+        raise TopologyError(path, "is missing: other regions reach this region at that address")
     check_ip_address(address, path)

@@ -40,7 +40,7 @@ def _check_iam_user(user: User, path: str, users: list[User]) -> None:
         )
     for key in ("display_name", "email"):
         if getattr(user, key) is not None:
-            raise TopologyError(f"{path}.{key}", "is not available with a policy; remove it")
+            raise TopologyError(f"{path}.{key}", "is not available with a policy. Remove it.")
     if user.access_keys > _IAM_KEYS_MAX:
         raise TopologyError(
             f"{path}.access_keys",
@@ -50,6 +50,6 @@ def _check_iam_user(user: User, path: str, users: list[User]) -> None:
     if sum(other.name.lower() == user.name.lower() for other in users) > 1:
         raise TopologyError(
             f"{path}.name",
-            f"{user.name!r} is declared twice; declare a user with a policy once, and replication "
-            "copies it to the other regions",
+            f"{user.name!r} is declared twice. Declare a user with a policy only once, because "
+            "replication copies the user to the other regions.",
         )

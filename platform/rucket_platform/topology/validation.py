@@ -69,14 +69,14 @@ def _check_replication(topology: Topology) -> None:
         if first < position:
             raise TopologyError(
                 f"{path}.s3_region",
-                f"{region.s3_region!r} is also that of regions[{first}]; regions that replicate "
-                f"need different S3 regions",
+                f"{region.s3_region!r} is also the S3 region of regions[{first}]. Replicating "
+                "regions need different S3 regions.",
             )
         if region.credentials is not None and region.credentials != given:
             raise TopologyError(
                 f"{path}.credentials",
-                "regions that replicate have the same root credentials; "
-                "leave them out to generate random credentials",
+                "replicating regions must have the same root credentials. Omit them to generate "
+                "random credentials.",
             )
         for place, section, key, _ in settings_in(region, path):
             if section == "geo" and key in _GEO_SETTINGS:
@@ -90,8 +90,8 @@ def _check_endpoint(topology: Topology) -> None:
     if len(topology.regions) > 1 and not topology.replicate:
         raise TopologyError(
             "endpoint",
-            "would route clients to regions that store different objects; "
-            "set replicate: true, or declare one region",
+            "would route clients to regions that store different objects. Set replicate: true, "
+            "or declare one region.",
         )
 
 
@@ -102,11 +102,13 @@ def _check_tls(topology: Topology) -> None:
     if topology.has_pods and not topology.hosts:
         raise TopologyError(
             "tls",
-            "is for nodes outside of Kubernetes; for pods, set tls.existingSecret of the chart",
+            "is for nodes outside of Kubernetes. For pods, set the chart's tls.existingSecret.",
         )
     if topology.image is not None and not topology.hosts:
         raise TopologyError(
-            "tls", "is for processes and hosts; terminate TLS in a proxy in front of the containers"
+            "tls",
+            "applies only to processes and hosts. Terminate TLS in a proxy in front of the "
+            "containers.",
         )
     if (tls.certificate is None) != (tls.key is None):
         missing = "certificate" if tls.certificate is None else "key"
@@ -114,10 +116,12 @@ def _check_tls(topology: Topology) -> None:
     if tls.certificate is None and tls.authority is not None:
         raise TopologyError(
             "tls.authority",
-            "vouches for a certificate of your own; set tls.certificate and tls.key",
+            "is the CA of a certificate that you supply. Set tls.certificate and tls.key.",
         )
     if tls.certificate is not None and tls.names:
-        raise TopologyError("tls.names", "cannot be added to your own certificate; remove them")
+        raise TopologyError(
+            "tls.names", "cannot be added to a certificate that you supply. Remove them."
+        )
     for position, name in enumerate(tls.names):
         if not _CERTIFIED_NAME.fullmatch(name):
             raise TopologyError(f"tls.names[{position}]", f"{name!r} is not an address or a name")

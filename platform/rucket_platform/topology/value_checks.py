@@ -35,7 +35,7 @@ def check_path(text: str, path: str) -> None:
     """Refuse a file path that cannot be written on one line of a unit file."""
     if _CONTROL_CHARACTER.search(text):
         raise TopologyError(
-            path, f"{text!r} contains a control character, such as a line break; remove it"
+            path, f"{text!r} contains a control character, such as a line break. Remove it."
         )
 
 

@@ -86,7 +86,7 @@ def test_a_line_of_log_tells_that_a_region_goes_or_comes(caplog: pytest.LogCaptu
         regions.tell_changes()
 
     assert [record.getMessage() for record in caplog.records] == [
-        "region eu is there",
-        "region eu is gone: none of its nodes is ready",
-        "region eu is there",
+        "region eu is up",
+        "region eu is down: none of its nodes is ready",
+        "region eu is up",
     ]

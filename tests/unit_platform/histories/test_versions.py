@@ -91,12 +91,12 @@ def goes_back(versions: Versions) -> None:
         (lost, "v1 of k (w1) was acknowledged, but isn't listed"),
         (lost_with_its_key, "isn't listed"),
         (twice, "twice"),
-        (shows_another, "reads w2 in version v1 of k, which is of w1"),
-        (changes, "reads b in version open of k, which is of a"),
+        (shows_another, "reads w2 in version v1 of k, which belongs to write w1"),
+        (changes, "reads b in version open of k, which belongs to write a"),
         (is_gone, "finds no version v1"),
         (is_listed_as_newer, "lists w2 as newer than w3"),
         (is_listed_first_of_all, "lists w0 as newer than w3"),
-        (goes_back, "2 older"),
+        (goes_back, "2 versions older"),
     ],
 )
 def test_what_is_wrong_is_told(plant: Callable[[Versions], None], words: str) -> None:

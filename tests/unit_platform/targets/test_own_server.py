@@ -27,9 +27,9 @@ def test_a_run_s_server_has_its_users_and_keeps_its_data_until_the_run_ends(
         with Buckets(target.connection(alt)) as buckets:
             buckets.create("kept")
         own.stop()
-        with pytest.raises(TargetError, match="nothing answers"):
+        with pytest.raises(TargetError, match="no server responds"):
             check_reach(target)
-        assert "nothing answers" in why_gone(target)
+        assert "no server responds" in why_gone(target)
         again = own.start()
         assert again.accounts == target.accounts
         with Buckets(again.connection(alt)) as buckets:

@@ -33,7 +33,7 @@ def certify(request: CertifyRequest) -> CertifyResponse:
         reason = _renewal_failure(request["timeout_s"], will_restart=will_restart)
         if reason:
             _write({name: text for name, text in before.items() if text is not None})
-            raise Refused(f"its node has the certificate from before again: {reason}")
+            raise Refused(f"the node's previous certificate was restored: {reason}")
     return {"needs_turn": False}
 
 
@@ -65,15 +65,15 @@ def _renewal_failure(timeout_s: float, *, will_restart: bool) -> str:
         # The server loads the files in the same way, but only logs a failure.
         ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(certificate, key, password="")
     except ssl.SSLError as error:
-        return f"the new one can't be used there: {error}"
+        return f"the new certificate can't be used on the host: {error}"
     chain, health = "".join(certificate.read_text().split()), server.own_url(server.READY_PATH)
     deadline_s = time.monotonic() + timeout_s
     while True:
         presented = _presented_certificate(health)
         if not presented or "".join(presented.split()) not in chain:
-            reason = f"it didn't show the new one within {timeout_s:g} s"
+            reason = f"the node did not serve the new certificate within {timeout_s:g} s"
         elif not will_restart and not server.is_ready(health):
-            reason = f"it wasn't ready with the new one within {timeout_s:g} s"
+            reason = f"the node was not ready with the new certificate within {timeout_s:g} s"
         else:
             return ""
         if time.monotonic() > deadline_s:

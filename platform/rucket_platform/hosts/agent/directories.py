@@ -29,7 +29,7 @@ def prepare(directory: Directory, account: pwd.struct_passwd) -> None:
         with contextlib.suppress(OSError):
             _adopt_if_empty(path, account)
     elif not _adopt_if_empty(path, account):
-        raise Refused(f"{path} holds something else; name an empty directory in `devices`")
+        raise Refused(f"{path} contains unrelated files. Name an empty directory in `devices`.")
 
 
 def has_content(path: Path) -> bool:
@@ -65,7 +65,9 @@ def delete(paths: list[Path]) -> None:
     own = [path for path in paths if path.is_dir() and path.stat().st_uid == account.pw_uid]
     for path in paths:
         if path not in own and has_content(path):
-            raise Refused(f"won't delete {path}: it doesn't belong to the user {layout.USER}")
+            raise Refused(
+                f"won't delete {path}, because it does not belong to the user {layout.USER}"
+            )
     for path in own:
         for entry in path.iterdir() if path.exists() else ():
             if entry.is_dir() and not entry.is_symlink():

@@ -21,8 +21,8 @@ def require_owner(owner: Owner) -> None:
     found = current_owner()
     if found is not None and found != owner:
         raise Refused(
-            f"it has {describe_owner(found)}, whose data would be lost. Choose another host, or "
-            f"remove that node first (rucket.service, {layout.SETTINGS} and its data)"
+            f"the host has {describe_owner(found)}, whose data would be lost. Choose another "
+            f"host, or remove that node first (rucket.service, {layout.SETTINGS} and its data)"
         )
 
 

@@ -115,7 +115,7 @@ def _not_started(reason: str, started_s: float) -> Refused:
         may_fail=True,
     )
     lines = "\n".join(f"    {line}" for line in log.splitlines()) or "    (it wrote nothing)"
-    return Refused(f"it did not start: {reason}\n  its last log lines:\n{lines}")
+    return Refused(f"the node did not start: {reason}\n  last log lines:\n{lines}")
 
 
 def _server_section() -> dict[str, Any]:

@@ -45,14 +45,15 @@ def start(request: StartServicesRequest) -> ServiceStates:
     owner = system.read(place / "stack")
     if owner not in (None, request["stack"]):
         raise Refused(
-            f"it has the endpoint of stack {owner} already; name another host in `endpoint`"
+            f"the host already has the endpoint of stack {owner}. Name another host in `endpoint`."
             if is_front
-            else f"it watches stack {owner} already; name another host in `monitoring`"
+            else f"the host already monitors stack {owner}. Name another host in `monitoring`."
         )
     if _find_program(request["services"][0]) is None:
         missing = request["services"][0]["programs"][0][0]
         raise Refused(
-            f"{missing} isn't there: its release has no front, so the running one is kept"
+            f"{missing} does not exist: the release has no load balancer, so the running load "
+            "balancer is kept"
             if is_front
             else "`monitoring` needs Prometheus on this host. Run: apt install prometheus && "
             "systemctl disable --now prometheus"
@@ -132,7 +133,7 @@ def _replace_unit(service: Service, text: str, timeout_s: float, *, is_covered: 
     system.run("systemctl", "daemon-reload")
     system.run("systemctl", "enable", "--quiet", unit)
     system.run("systemctl", "restart", unit)
-    too_late = Refused(f"{name} wasn't ready in time: journalctl -u {unit}")
+    too_late = Refused(f"{name} was not ready in time. For the cause, run: journalctl -u {unit}")
     deadline_s = time.monotonic() + timeout_s
     if is_covered and not standby.wait_for_listener(unit, port, other_listeners, timeout_s):
         raise too_late

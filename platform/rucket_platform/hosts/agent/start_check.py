@@ -18,7 +18,7 @@ def require_start(request: ApplyRequest, config: Path, account: pwd.struct_passw
     release = request["release"]
     program = layout.PROGRAMS / release / "bin" / "rucket"
     if not program.exists():
-        raise Refused(f"release {release} isn't there; run `up` again")
+        raise Refused(f"release {release} is not installed on the host. Run `up` again.")
     # The check recognizes a running server by its data directory. With a new data directory, it
     # would report the server's own ports as taken.
     old_data_dir = server.read_settings().get("storage", {}).get("data_dir")
@@ -35,7 +35,7 @@ def require_start(request: ApplyRequest, config: Path, account: pwd.struct_passw
         if must_stop:
             system.run("systemctl", "start", layout.SERVICE, may_fail=True)
         output = done.stderr.strip() or done.stdout.strip()
-        raise Refused(f"release {release} can't run with this, and nothing was changed: {output}")
+        raise Refused(f"release {release} failed its start check, so nothing was changed: {output}")
 
 
 def _run_as_user(

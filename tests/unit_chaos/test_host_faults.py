@@ -53,7 +53,7 @@ def test_the_host_of_the_leader_is_broken_and_mended(
     fault.end(where)
 
     asked = [json.loads(line)["operation"] for line in journal.read_text().splitlines()]
-    assert asked == ["harm", "mend", "observe"]
+    assert asked == ["inject_fault", "clear_fault", "observe"]
     assert where.entrances == where.target.endpoints
 
 

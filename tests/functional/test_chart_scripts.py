@@ -1,41 +1,44 @@
-"""The scripts of the Helm chart's jobs, against a real cluster of processes."""
+"""The chart's drain hook against a real cluster of processes. Only Kubernetes is a fake."""
 
-from __future__ import annotations
-
+import importlib
 import os
-import subprocess
-import sys
+import time
 from contextlib import ExitStack
 from pathlib import Path
 
+import pytest
+
 from tests.functional.test_cluster import QUICK_REBALANCING, Cluster
-from tests.server_process import ROOT, rucket_command
+from tests.server_process import ROOT
 
 SCRIPTS = Path(__file__).parents[2] / "infra" / "charts" / "rucket" / "files"
 PODS = tuple(f"store-{number}" for number in range(4))
 
 
-def test_nodes_have_left_before_their_pods_go(tmp_path: Path) -> None:
-    """The job ends once the cluster has done without them; it fails where the cluster can't."""
+def test_nodes_have_left_before_their_pods_go(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.syspath_prepend(SCRIPTS)
+    admin_api, change, drain, fakes = map(
+        importlib.import_module, ("admin_api", "change", "remove_nodes", "tests.charts.fakes")
+    )
     cluster = Cluster(tmp_path, names=PODS, timers=QUICK_REBALANCING)
-    program = tmp_path / "rucket"
-    program.write_text(f'#!/bin/sh\nexec {" ".join(map(str, rucket_command()))} "$@"\n')
-    program.chmod(0o755)
 
-    def remove_nodes(replicas: int) -> subprocess.CompletedProcess[str]:
-        return subprocess.run(
-            [sys.executable, SCRIPTS / "remove_nodes.py"],
-            env={
-                "PATH": f"{tmp_path}{os.pathsep}{os.environ['PATH']}",
-                "RELEASE": "store",
-                "REPLICAS": str(replicas),
-                "URL": cluster.servers["store-0"].endpoint,
-                "RUCKET_ACCESS_KEY": ROOT.access_key,
-                "RUCKET_SECRET_KEY": ROOT.secret_key,
-            },
-            capture_output=True,
-            text=True,
-            check=False,
+    class LocalAdminApi(admin_api.AdminApi):
+        def _send(self, pod, *arguments):
+            monkeypatch.setattr(admin_api, "PORT", cluster.servers[pod.name].address[1])
+            return super()._send(pod, *arguments)
+
+    def scale(before: int, after: int) -> None:
+        kubernetes = fakes.FakeKubernetes(before)
+        for pod in kubernetes.pods.values():
+            pod["status"]["podIP"] = "127.0.0.1"
+        admin = LocalAdminApi("test", admin_api.Credentials(ROOT.access_key, ROOT.secret_key))
+        drain.remove_nodes(
+            change.Change(
+                *(kubernetes, admin, "store", after, "", {}, ""),
+                is_guarded=True,
+                allows_unready_pods=False,
+                sleep=lambda _: time.sleep(0.2),
+            )
         )
 
     with ExitStack() as stack:
@@ -44,17 +47,14 @@ def test_nodes_have_left_before_their_pods_go(tmp_path: Path) -> None:
         client.create_bucket(Bucket="kept")
         client.put_object(Bucket="kept", Key="object", Body=body)
 
-        done = remove_nodes(3)
+        scale(4, 3)
 
-        assert done.returncode == 0, done.stderr
-        assert sorted(node["name"] for node in cluster.ask("store-0", "list-nodes")["nodes"]) == [
-            *PODS[:3]
-        ]
+        nodes = cluster.ask("store-0", "list-nodes")["nodes"]
+        assert sorted(node["name"] for node in nodes) == [*PODS[:3]]
         cluster.servers["store-3"].kill()
         found = cluster.client("store-1").get_object(Bucket="kept", Key="object")
         assert found["Body"].read() == body
 
-        refused = remove_nodes(2)
-
-        assert refused.returncode != 0
-        assert "no pod is taken away" in refused.stderr
+        monkeypatch.setattr(drain, "PATIENCE_S", 1)
+        with pytest.raises(change.RefusedError, match=r"cannot be drained.*HTTP 4"):
+            scale(3, 2)

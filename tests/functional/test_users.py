@@ -201,7 +201,7 @@ def test_buckets_of_a_user_who_leaves_go_to_another(
 
     status, refused = admin.call("DELETE", f"/users/{user_name}")
     assert status == 409
-    assert f"owns the buckets {user_name}:" in refused["error"]["message"]
+    assert f"owns the buckets {user_name}. " in refused["error"]["message"]
     listed = admin.call("GET", f"/buckets?after={user_name[:-1]}")[1]["buckets"]
     found = next(each for each in listed if each["name"] == user_name)
     assert (found["owner"], found["object_count"], found["size_bytes"]) == (user_name, 1, 5)

@@ -119,7 +119,8 @@ def test_a_prometheus_that_died_is_healed_and_keeps_what_it_recorded(
     KIND.delete(resource_id, {**healed, "data": "keep"})
 
     assert healed["status"] == "running"
-    assert not second.is_running()
+    # A thread of this process reaps the server, so it can still be a zombie.
+    wait_until(lambda: not second.is_running(), timeout_s=PATIENCE_S, what="Prometheus to exit")
     assert Path(resource_id, "prometheus", "data").is_dir()
     KIND.delete(resource_id, healed)
     assert not Path(resource_id).exists()

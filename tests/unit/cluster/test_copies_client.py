@@ -52,7 +52,7 @@ def test_where_another_member_is_there_the_log_says_so(
         with closing(mistaken), pytest.raises(DeviceUnavailableError):
             mistaken.connect(1.0)
 
-    said = f"node b at {HOST}, port {there.port} doesn't answer: another node has this address"
+    said = f"node b at {HOST}, port {there.port} is not responding: another node has this address"
     assert said in caplog.text
 
 

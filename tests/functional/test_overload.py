@@ -242,10 +242,12 @@ def _peak_bytes(pid: int) -> int:
 
 
 def test_the_memory_for_uploads_does_not_grow_with_their_number(tmp_path: Path) -> None:
-    """Many of them, each a byte short of its end, take what they may take together, and a few
-    hundred KiB each; all are stored when the last bytes come.
+    """Each upload stops one byte before its end, and is stored when that byte arrives.
+
+    The uncounted buffers of an upload take up to about 600 KiB, depending on the machine's load.
+    The bodies are large enough that a gateway without the limit needs far more.
     """
-    body = bytes(range(256)) * 5000
+    body = bytes(range(256)) * 12_000
     limits = {"workers": 1, "body_memory_bytes_max": BODY_MEMORY_BYTES}
     with RucketProcess(tmp_path, {"server": limits}) as server, ExitStack() as stack:
         with client_of(server) as client:
@@ -266,4 +268,4 @@ def test_the_memory_for_uploads_does_not_grow_with_their_number(tmp_path: Path) 
         grown = _peak_bytes(gateway) - before
         print(f"{grown / MIB:.0f} MiB")
         assert all(answer.startswith(b"HTTP/1.1 200 ") for answer in answers)
-        assert grown < BODY_MEMORY_BYTES + UPLOADS_AT_A_TIME * 500 * 1024
+        assert grown < BODY_MEMORY_BYTES + UPLOADS_AT_A_TIME * MIB

@@ -38,6 +38,7 @@ OF_CLUSTERS: Final = {
 NOT_PROVOKED: Final = {
     "rucket_hlc_waits_total": "begins with the first wait, and these regions have the same clock",
     "rucket_storage_device_undrainable": "is only there for a device that is being drained",
+    'up{job="rucket", pod!=""}': "exists only in Kubernetes",
 }
 """Metrics of which this fleet need have no series, each with the reason."""
 

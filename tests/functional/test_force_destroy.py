@@ -87,7 +87,7 @@ def test_what_nobody_may_delete_is_named(
     s3.put_object_legal_hold(Bucket=bucket, Key=key, VersionId=version, LegalHold={"Status": "OFF"})
     buckets.delete(bucket, force=True)
 
-    assert f"bucket {bucket}: 1 version" in str(refused.value)
+    assert f"bucket {bucket}: cannot delete 1 version" in str(refused.value)
     assert repr(key) in str(refused.value)
     assert "legal hold" in str(refused.value)
     assert not buckets.exists(bucket)

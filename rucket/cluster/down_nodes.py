@@ -1,5 +1,6 @@
-"""Decides when to mark a node that is down as *out*, which excludes the node from placement. The
-other nodes then rebuild its data. Performs no I/O.
+"""Decides when to mark a node that is down as *out*, which excludes the node from placement.
+
+The other nodes then rebuild its data. This module performs no I/O.
 
 A node is marked out after being down for `out_after_s`. The cluster keeps waiting if the node's
 whole zone is down, if maintenance was announced, or if the other nodes lack free space. The node is

@@ -149,7 +149,8 @@ def _assign(
         free = [child for child in children if len(given[child]) < capacity[child]]
         if not free:
             break
-        # Ignore the weights, so that each domain gets its share and growth moves nothing elsewhere.
+        # Ignore the weights, so that each domain gets its share and adding a node to one domain
+        # moves no data in the other domains.
         given[max(free, key=lambda child: mixed(seeds[child], number))].append(number)
     for child, taken in given.items():
         if taken:

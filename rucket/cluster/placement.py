@@ -77,8 +77,9 @@ class Policy(NamedTuple):
 
     Attributes:
         copy_count: The number of replicas of each replicated blob.
-        is_nested: Whether replicas are spread over all levels from that of `rule` downward. Until
-            the cluster has agreed on a policy, this is False and only the level of `rule` is used.
+        is_nested: Whether replicas are spread over all levels from the level of `rule` downward.
+            Until the cluster has agreed on a policy, this is False and only the level of `rule` is
+            used.
     """
 
     rule: Rule = Rule.REPLICATED
@@ -184,8 +185,7 @@ class ClusterMap:
     # --- Fragments
 
     def profile_for(self, wanted: Profile) -> Profile | None:
-        """Returns the closest profile to the preferred one that survives the loss of a failure
-        domain.
+        """Returns the profile closest to `wanted` that survives the loss of a failure domain.
 
         Returns None if erasure coding would save no space over replication.
         """

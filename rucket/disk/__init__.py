@@ -1,0 +1,1 @@
+"""Adapters for the Linux file system: the `Disk` and `File` ports, and the audit log file."""

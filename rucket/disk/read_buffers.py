@@ -2,7 +2,7 @@
 
 A newly allocated buffer must be zeroed and is not in the CPU cache, which accounts for 7% of the
 server's cost of a 1 MiB GET. Callers do not return buffers explicitly, because they cannot know
-when the last piece of a response has been handed to the kernel. The pool checks CPython's reference
+when the last chunk of a response has been handed to the kernel. The pool checks CPython's reference
 count instead (sys.getrefcount).
 """
 
@@ -20,8 +20,9 @@ _SIZE_BYTES_MIN: Final = 16 * 1024
 
 
 def _count_of_unused() -> int:
-    """Returns the reference count of an object held only by a local variable. The value depends on
-    the Python version.
+    """Returns the reference count of an object held only by a local variable.
+
+    The value depends on the Python version.
     """
     buffer = bytearray()
     return getrefcount(buffer)

@@ -34,8 +34,10 @@ class BindAddress:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
     def overlaps(self, other: BindAddress) -> bool:
-        """Whether two addresses conflict. They conflict if they use the same port and either their
-        hosts are equal or one host is a wildcard.
+        """Whether two addresses conflict.
+
+        They conflict if they use the same port and either their hosts are equal or one host is a
+        wildcard.
         """
         hosts = {self.host, other.host}
         return self.port == other.port and (len(hosts) == 1 or bool(hosts & _ALL_HOSTS))
@@ -105,7 +107,5 @@ def parse_member_address(text: str) -> BindAddress:
 
 
 def share_a_port(first: BindAddress, second: BindAddress) -> bool:
-    """Whether the ports of two nodes collide, given that each node also uses the next higher
-    port.
-    """
+    """Whether the ports of two nodes collide. Each node also uses the next higher port."""
     return first.host == second.host and abs(first.port - second.port) <= 1

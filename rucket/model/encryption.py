@@ -131,9 +131,7 @@ def stream_size_bytes(plain_size_bytes: int, chunk_size_bytes: int) -> int:
 
 
 def plain_size_bytes(stream_size: int, chunk_size_bytes: int) -> int | None:
-    """Returns the plaintext size of a stream, or None if `stream_size` is not a valid stream
-    size.
-    """
+    """Returns the plaintext size of a stream, or None if `stream_size` is invalid."""
     plain = stream_size - TAG_SIZE_BYTES * -(-stream_size // chunk_size_bytes)
     if plain < 0 or stream_size_bytes(plain, chunk_size_bytes) != stream_size:
         return None

@@ -26,8 +26,9 @@ class EntityKey(Record, frozen=True):
 
 
 class EntityWrite(Record, frozen=True):
-    """A new value for an entity. The entity's kind determines how the value is encoded. A value of
-    None deletes the entity.
+    """A new value for an entity.
+
+    The entity's kind determines how the value is encoded. A value of None deletes the entity.
     """
 
     key: EntityKey

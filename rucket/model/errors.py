@@ -21,7 +21,7 @@
         ├── StorageFullError     a device is out of space
         ├── DeviceError          a read or write failed
         │   └── DeviceUnavailableError   no usable device (clients can retry)
-        │       ├── DeviceHangsError     the device is unresponsive, so no I/O was attempted
+        │       ├── DeviceHangsError      the device is unresponsive, so no I/O was attempted
         │       └── WriteQuorumError     too few nodes accepted a blob
         ├── OverloadedError      a queue is full and the request was not executed
         ├── LogFailedError       the log could not be made durable, so the node must stop
@@ -423,9 +423,7 @@ class CorruptRowError(CorruptionError):
 
 
 class UnknownFormatError(OperatingError):
-    """A file or message was written by a newer release in a format that this release cannot
-    read.
-    """
+    """A newer release wrote a file or message in a format that this release cannot read."""
 
     def __init__(self, what: str, found: int, known: int, number: str = "format_version") -> None:
         super().__init__(
@@ -509,8 +507,9 @@ class DeviceError(OperatingError):
 
     @property
     def is_exhaustion(self) -> bool:
-        """Whether the process or system ran out of file descriptors or memory. This is a transient
-        error and does not indicate a device fault.
+        """Whether the process or system ran out of file descriptors or memory.
+
+        This is a transient error and does not indicate a device fault.
         """
         return isinstance(self.__cause__, OSError) and self.__cause__.errno in _EXHAUSTED
 
@@ -552,8 +551,9 @@ class RegionRefusesError(OperatingError):
 
 
 class LogFailedError(OperatingError):
-    """The log could not be made durable. Its contents are unknown until it is read again, so the
-    node stops and recovers.
+    """The log could not be made durable.
+
+    Its contents are unknown until it is read again, so the node stops and recovers.
     """
 
 

@@ -1,5 +1,4 @@
-"""The messages that nodes exchange to check placement groups and to read many blobs in one request
-(a "run"). Performs no I/O.
+"""The messages for placement group checks and bulk reads between nodes. Performs no I/O.
 
 Nodes send these requests only from cluster version `GROUPS_VERSION` on.
 
@@ -11,7 +10,7 @@ Nodes send these requests only from cluster version `GROUPS_VERSION` on.
 
 The response contains one value for each group. If the node holds the same fragment number of every
 blob in the group, the value is that number. If the node holds a replica of every blob, the value is
--1. Otherwise, the value is `UNCONFIRMED`. A run omits missing, damaged and large blobs.
+-1. Otherwise, the value is `UNCONFIRMED`. A bulk read omits missing, damaged and large blobs.
 `rucket.model.replica_messages` defines IDs and batches. All integers are big-endian.
 """
 
@@ -115,8 +114,9 @@ def decode_digests(body: bytes | bytearray) -> list[GroupDigest]:
 
 
 def confirmation_of(numbers: Iterable[int | None]) -> int | None:
-    """Returns the fragment number that all blobs of a group have in common. Returns None if a blob
-    is missing or if the numbers differ.
+    """Returns the fragment number that all blobs of a group have in common.
+
+    Returns None if a blob is missing or if the numbers differ.
     """
     distinct = set(numbers)
     return distinct.pop() if len(distinct) == 1 else None

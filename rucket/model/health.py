@@ -36,9 +36,7 @@ class Health(enum.StrEnum):
 
     HEALTHY = "healthy"
     WARNING = "warning"
-    """The node is slow, is late with a heartbeat, or has only just recovered. Prefer other
-    nodes.
-    """
+    """The node is slow, has a late heartbeat, or has just recovered. Prefer other nodes."""
 
     FAILED = "failed"
 

@@ -20,8 +20,9 @@ REMOTE_SKEW_MS_MAX = 500
 
 
 def physical_ms_of(stamp: int) -> int:
-    """Returns the wall-clock milliseconds of a raw timestamp. Listings use this function to avoid
-    creating an `HlcTimestamp` for every row.
+    """Returns the wall-clock milliseconds of a raw timestamp.
+
+    Listings use this function to avoid creating an `HlcTimestamp` for every row.
     """
     return stamp >> LOGICAL_BITS
 

@@ -39,7 +39,7 @@ class Lane(enum.IntEnum):
     """Uploads that fit in a single message."""
 
     BULK = 3
-    """The pieces of larger uploads, and the data of large reads."""
+    """The chunks of larger uploads, and the data of large reads."""
 
 
 _LANE_COUNT: Final = len(Lane)
@@ -56,7 +56,7 @@ class _Outgoing:
 
 
 class FrameWriter:
-    """Queues messages and cuts them into frames without copying them.
+    """Queues messages and splits them into frames without copying them.
 
     Attributes:
         queued_bytes: the total size of the message data that `take` has not returned yet.
@@ -64,7 +64,7 @@ class FrameWriter:
 
     def __init__(self) -> None:
         self.queued_bytes = 0
-        self._lanes: dict[int, deque[_Outgoing]] = {}  # in the order of their turns
+        self._lanes: dict[int, deque[_Outgoing]] = {}  # in round-robin order
 
     def add(self, lane: Lane, parts: Sequence[bytes | bytearray | memoryview]) -> None:
         """Queues a message that consists of the given buffers."""
@@ -74,8 +74,9 @@ class FrameWriter:
         self.queued_bytes += message.size_bytes
 
     def take(self) -> list[bytes | memoryview]:
-        """Dequeues the next frames and returns their buffers. The total payload is less than twice
-        the maximum payload of a frame.
+        """Dequeues the next frames and returns their buffers.
+
+        The total payload is less than twice the maximum payload of a frame.
         """
         buffers: list[bytes | memoryview] = []
         until_bytes = self.queued_bytes - PAYLOAD_SIZE_BYTES_MAX

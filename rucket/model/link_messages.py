@@ -72,11 +72,11 @@ class StorePiece(_Header, frozen=True, tag=3):
     """Appends the body to an upload. All messages of an upload use the same lane.
 
     Attributes:
-        upload: the `call` of the upload's first piece.
+        upload: the `call` of the upload's first chunk.
         size_bytes: the size of the whole blob, if it is known.
-        is_deferred: whether the server may postpone the write and the reply until the next piece.
-        crc: the CRC32C of the whole blob on the last piece, and None on all other pieces. The reply
-            to the last piece confirms that the blob is durable.
+        is_deferred: whether the server may postpone the write and the reply until the next chunk.
+        crc: the CRC32C of the whole blob on the last chunk, and None on all other chunks. The reply
+            to the last chunk confirms that the blob is durable.
     """
 
     call: int
@@ -95,8 +95,9 @@ class CancelUpload(_Header, frozen=True, tag=4):
 
 
 class Read(_Header, frozen=True, tag=5):
-    """Requests the size of a blob and a range of its bytes. The range is truncated at the end of
-    the blob.
+    """Requests the size of a blob and a range of its bytes.
+
+    The range is truncated at the end of the blob.
     """
 
     call: int
@@ -117,8 +118,9 @@ class Status(enum.IntEnum):
 
 
 class Reply(_Header, frozen=True, tag=6):
-    """The response to a request. The response to a read includes the size of the blob and the
-    CRC32C of the returned data.
+    """The response to a request.
+
+    The response to a read includes the size of the blob and the CRC32C of the returned data.
     """
 
     call: int

@@ -38,7 +38,7 @@ EVENT_NAMES: Final = (
     "s3:ObjectRestore:*",
     "s3:ObjectRestore:Post",
 )
-"""The names that select events that Rucket delivers."""
+"""The event names and wildcards for which Rucket delivers notifications."""
 
 
 def is_delivered(event_name: str) -> bool:

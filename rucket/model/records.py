@@ -45,9 +45,7 @@ class Record(msgspec.Struct, frozen=True, array_like=True, omit_defaults=False):
 
 
 class Extent(Record, frozen=True):
-    """A contiguous range of an object's data: `size_bytes` bytes of a blob, starting at
-    `offset`.
-    """
+    """A contiguous range of an object's data: `size_bytes` bytes at `offset` in a blob."""
 
     blob_id: bytes
     size_bytes: int
@@ -83,8 +81,9 @@ class PartSummary(Record, frozen=True):
 
 
 class Stream(Record, frozen=True):
-    """The ID and plaintext size of a separately encrypted section of a body (see
-    `rucket.model.encryption`).
+    """The ID and plaintext size of a separately encrypted section of a body.
+
+    See `rucket.model.encryption`.
     """
 
     stream_id: bytes
@@ -297,8 +296,9 @@ class MultipartUpload(Record, frozen=True):
 
 
 class Part(Record, frozen=True):
-    """An uploaded part, whose content is the row's attachment. See `PartSummary` for
-    `stream_id`.
+    """An uploaded part, whose content is the row's attachment.
+
+    See `PartSummary` for `stream_id`.
     """
 
     hlc: int

@@ -108,8 +108,9 @@ class RegionHandshake(Record, frozen=True):
 
 
 class SentKey(Record, frozen=True):
-    """The data key of an SSE-S3 object. It is sent unwrapped because each region has its own master
-    key.
+    """The data key of an SSE-S3 object.
+
+    It is sent unwrapped because each region has its own master key.
     """
 
     object_id: bytes
@@ -186,8 +187,9 @@ class SentBucket(Record, frozen=True, tag=5):
 
 
 class SentEntity(Record, frozen=True, tag=6):
-    """A replicated entity. It is sent only to regions whose cluster version supports that kind of
-    entity.
+    """A replicated entity.
+
+    It is sent only to regions whose cluster version supports that kind of entity.
     """
 
     entity: Entity
@@ -197,8 +199,7 @@ SentChange = SentVersion | SentRemoval | SentUser | SentAccessKey | SentBucket |
 
 
 class Batch(Record, frozen=True):
-    """A list of changes, together with the current state of the affected buckets in the sending
-    region.
+    """A list of changes, with the sending region's current state of the affected buckets.
 
     Attributes:
         told: a position in the sender's log. All changes up to that position have already been sent

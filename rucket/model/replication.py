@@ -58,8 +58,9 @@ class ReplicationAnd(Configuration, frozen=True):
 
 
 class ReplicationFilter(Configuration, frozen=True):
-    """Selects the objects that a replication rule applies to. An empty filter matches all
-    objects.
+    """Selects the objects that a replication rule applies to.
+
+    An empty filter matches all objects.
     """
 
     prefix: str | None = None
@@ -125,8 +126,9 @@ class ReplicationDestination(Configuration, frozen=True, kw_only=True):
 
 
 class ReplicationRule(Configuration, frozen=True, kw_only=True):
-    """Selects objects to replicate and their destination. `prefix` is the legacy form of
-    `filter`.
+    """Selects objects to replicate and their destination.
+
+    `prefix` is the legacy form of `filter`.
     """
 
     id: str | None = msgspec.field(default=None, name="ID")
@@ -174,8 +176,9 @@ class ReplicationRule(Configuration, frozen=True, kw_only=True):
 
 
 class ReplicationConfiguration(Configuration, frozen=True):
-    """A bucket's replication rules. The `role` is stored, but Rucket does not assume that role when
-    it replicates objects.
+    """A bucket's replication rules.
+
+    The `role` is stored, but Rucket does not assume that role when it replicates objects.
     """
 
     role: str
@@ -183,8 +186,10 @@ class ReplicationConfiguration(Configuration, frozen=True):
 
 
 class RuleSpan(Configuration, frozen=True):
-    """A rule and its validity period. The rule applies to versions whose timestamp is greater than
-    `since_hlc` and at most `until_hlc`.
+    """A rule and its validity period.
+
+    The rule applies to versions whose timestamp is greater than `since_hlc` and at most
+    `until_hlc`.
 
     Attributes:
         until_hlc: None for a rule that is currently in effect.

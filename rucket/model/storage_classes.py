@@ -35,8 +35,9 @@ CLASSES_BY_COLDNESS: Final = (
 
 
 def may_transition(storage_class: str, other: str) -> bool:
-    """Whether a lifecycle rule may move an object from one storage class to another. The
-    destination class must be colder.
+    """Whether a lifecycle rule may move an object from one storage class to another.
+
+    The destination class must be colder.
 
     Source: S3 User Guide, "Transitioning objects using Amazon S3 Lifecycle", "Supported lifecycle
     transitions".

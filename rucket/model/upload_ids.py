@@ -23,7 +23,8 @@ def tag_upload_id(upload_id: bytes, region: str) -> bytes:
 
 
 def region_of_upload(upload_id: bytes, regions: Iterable[str]) -> str | None:
-    """Returns the region that created an upload, based on the tag in the upload ID. Returns None if
-    the tag matches none of the given regions.
+    """Returns the region that created an upload, based on the tag in the upload ID.
+
+    Returns None if the tag matches none of the given regions.
     """
     return next((name for name in regions if tag_upload_id(upload_id, name) == upload_id), None)

@@ -104,9 +104,7 @@ def encode(kind: int, request_id: int, payload: bytes = b"") -> bytes:
 
 
 def encode_outcome_response(request_id: int, position: int, outcome: bytes) -> bytes:
-    """Encodes the response to a commit, which contains the node's last applied log position and the
-    result of the command.
-    """
+    """Encodes the response to a commit: the last applied log position and the outcome."""
     return _OUTCOME_START.pack(ResponseKind.OUTCOME, request_id, position) + outcome
 
 

@@ -47,14 +47,17 @@ class CommitSink(Protocol):
         ...
 
     def request_sync(self, done: Callable[[OperatingError | None], None]) -> None:
-        """Requests that the current contents of the index be made durable. The `done` callback is
-        called once, when the sync has succeeded or failed.
+        """Requests that the current contents of the index be made durable.
+
+        The `done` callback is called once, when the sync has succeeded or failed.
         """
         ...
 
     def request_barrier(self, done: Callable[[OperatingError | None], None]) -> None:
-        """Requests a read barrier. The `done` callback is called once, either when the index has
-        applied all previously acknowledged writes or when the barrier has failed.
+        """Requests a read barrier.
+
+        The `done` callback is called once, either when the index has applied all previously
+        acknowledged writes or when the barrier has failed.
         """
         ...
 

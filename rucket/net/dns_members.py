@@ -120,8 +120,9 @@ class DnsMembers(MemberFinder):
 
 
 def _address_of(resolver: dns.resolver.Resolver, host: str) -> str:
-    """Resolves a host name deterministically, so that every caller gets the same address. Returns
-    an empty string if the host has no address.
+    """Resolves a host name deterministically, so that every caller gets the same address.
+
+    Returns an empty string if the host has no address.
     """
     for kind in ("A", "AAAA"):
         if addresses := sorted(record.address for record in _send_request(resolver, host, kind)):

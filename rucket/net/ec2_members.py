@@ -204,7 +204,7 @@ class _Response:
         parser.EndElementHandler = self._end
         parser.CharacterDataHandler = self._receive_from
         try:
-            parser.Parse(content, True)  # noqa: FBT003 - expat knows no keywords
+            parser.Parse(content, True)  # noqa: FBT003 - the argument is positional-only
         except expat.ExpatError as error:
             raise _NoResponseError(f"sent an invalid EC2 response: {error}") from error
 

@@ -123,8 +123,9 @@ class ForwardedCall(ForwardedStream):
             raise RegionUnreachableError(f"the other region did not respond: {error!r}") from error
 
     def receive(self) -> ForwardedResponse:
-        """Finishes the request body and returns the response. Raises one of the exceptions in
-        `FAILURES` if no response arrives.
+        """Finishes the request body and returns the response.
+
+        Raises one of the exceptions in `FAILURES` if no response arrives.
         """
         with self._connection() as connection:
             if self._is_chunked and self._wants_body:

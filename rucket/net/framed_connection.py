@@ -30,8 +30,9 @@ class FramingFault(enum.StrEnum):
 
 
 class FramedConnection(asyncio.Protocol):
-    """Splits incoming bytes into messages. Messages that are sent in the same event loop iteration
-    are combined into a single write.
+    """Splits incoming bytes into messages.
+
+    Messages that are sent in the same event loop iteration are combined into a single write.
 
     Args:
         on_connected: called when the connection is established, before any data arrives.
@@ -106,8 +107,9 @@ class FramedConnection(asyncio.Protocol):
         self._unsent += (_LENGTH.pack(len(message)), message)
 
     def _flush(self) -> None:
-        """Writes the queued messages. Disconnects a peer that lets too much unsent data
-        accumulate.
+        """Writes the queued messages.
+
+        Disconnects a peer that lets too much unsent data accumulate.
         """
         transport, unsent = self.transport, self._unsent
         if transport is not None and unsent and not transport.is_closing():

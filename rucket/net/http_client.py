@@ -1,5 +1,6 @@
-"""The HTTP client for all outgoing requests: peer nodes and regions, webhooks, the KMS, cloud APIs
-and other S3 servers.
+"""The HTTP client for all outgoing requests.
+
+It is used for peer nodes and regions, webhooks, the KMS, cloud APIs and other S3 servers.
 
 The host is resolved for each new connection. The client never connects to a cloud metadata address,
 regardless of DNS, and does not follow redirects. Every wait has a timeout, and the caller limits
@@ -114,8 +115,9 @@ class Connection(http.client.HTTPConnection):
             raise TimeoutError(f"the request timed out after {timeout_s:g} s") from error
 
     def is_usable(self) -> bool:
-        """Whether an idle connection is still open. An idle socket that has become readable is
-        treated as closed.
+        """Whether an idle connection is still open.
+
+        An idle socket that has become readable is treated as closed.
         """
         poll = select.poll()
         poll.register(self.sock, select.POLLIN)
@@ -132,8 +134,9 @@ class Connection(http.client.HTTPConnection):
 
 
 class PooledConnection:
-    """A pooled connection that is checked out for a request. A single thread uses it at a time, and
-    any thread may end it.
+    """A pooled connection that is checked out for a request.
+
+    A single thread uses it at a time, and any thread may release it.
 
     A descriptor can be reused as soon as it is closed, so a thread that is still blocked on it
     could continue on an unrelated connection. Only the thread that is using the connection closes
@@ -259,8 +262,9 @@ class HttpClient:
         response_size_bytes_max: int,
         timeout_s: float | None = None,
     ) -> HttpResponse:
-        """Like `send_request`, for callers that create their own span. `timeout_s` applies to the
-        response.
+        """Like `send_request`, for callers that create their own span.
+
+        `timeout_s` applies to the response.
         """
         request = method, target, headers, body, response_size_bytes_max
         connection = self._take_kept()
@@ -290,8 +294,9 @@ class HttpClient:
         return response
 
     def borrow(self, timeout_s: float | None = None) -> PooledConnection:
-        """Checks out a connection for a request that cannot be sent with `send_request`. See
-        `acquire`.
+        """Checks out a connection for a request that cannot be sent with `send_request`.
+
+        See `acquire`.
         """
         return PooledConnection(self, self.acquire(timeout_s))
 
@@ -309,8 +314,9 @@ class HttpClient:
         return connection
 
     def release(self, connection: Connection, *, is_free: bool = True) -> None:
-        """Returns a connection to the pool if its last response was fully read (`is_free`), and
-        closes it otherwise.
+        """Returns a connection to the pool, or closes it.
+
+        The connection is reused only if its last response was fully read (`is_free`).
         """
         if is_free and connection.sock is not None and len(self._idle) < _IDLE_CONNECTIONS_MAX:
             connection.idle_since_s = self._now_s()

@@ -1,4 +1,4 @@
-"""Requests to an OpenID Connect issuer, through the guarded HTTP client.
+"""Sends requests to an OpenID Connect issuer through `HttpClient`.
 
 Source: OpenID Connect Discovery 1.0, section 4.
 """
@@ -138,7 +138,7 @@ def json_object(body: bytes, url: str) -> dict[str, Any]:
     """Decodes a response that must be a JSON object.
 
     Raises:
-        IssuerError: The response is something else.
+        IssuerError: The response is not a JSON object.
     """
     try:
         document = json.loads(body)
@@ -150,8 +150,7 @@ def json_object(body: bytes, url: str) -> dict[str, Any]:
 
 
 class HttpKeySource:
-    """A `KeySource` that uses a dedicated thread, so that an unresponsive issuer does not delay
-    other work.
+    """A `KeySource` with its own thread, so that an unresponsive issuer delays no other work.
 
     Args:
         jwks_url: The URL of the key set. If empty, the discovery document provides it.

@@ -61,7 +61,7 @@ at least this old.
 
 SPACE_WAIT_S_MAX: Final = 30.0
 READ_SILENCE_S_MAX: Final = 2.0
-"""Reads fail if the connection is silent for this long, so that another replica can be tried."""
+"""Reads fail if no data arrives for this long, so that another replica can be tried."""
 
 QUEUED_READS_MAX: Final = 4096
 
@@ -211,8 +211,9 @@ class PeerLink:
         self._dialer.post(partial(self._start, call))
 
     def read(self, blob_id: BlobId, offset: int, size_bytes: int, trace: str) -> Future[BlobHead]:
-        """Requests the size of a blob and a range of its bytes. The range is truncated at the end
-        of the blob.
+        """Requests the size of a blob and a range of its bytes.
+
+        The range is truncated at the end of the blob.
 
         The future completes within a bounded time, and raises the same errors as `BlobPeer.read`.
         """
@@ -323,8 +324,9 @@ class _WriteWindows:
 
     @property
     def backlog_s(self) -> float:
-        """The age of the oldest unacknowledged write. This property takes no lock, because threads
-        that write to other links also read it.
+        """The age of the oldest unacknowledged write.
+
+        This property takes no lock, because threads that write to other links also read it.
         """
         oldest_s = self._oldest_s
         return 0.0 if oldest_s is None else self._clock.monotonic_s() - oldest_s
@@ -392,7 +394,7 @@ class _UploadPorts(NamedTuple):
 
 
 class _Upload(ReplicaUpload):
-    """A blob upload in progress. All its pieces use the same connection."""
+    """A blob upload in progress. All its chunks use the same connection."""
 
     def __init__(
         self,
@@ -448,11 +450,11 @@ class _Upload(ReplicaUpload):
             self._end(has_it=False)
 
     def _new_call(self, data: Buffer, crc: int | None) -> Call:
-        """Creates the request for a piece. The caller must hold the lock of the windows."""
+        """Creates the request for a chunk. The caller must hold the lock of the windows."""
         windows, lane = self._windows, self._lane
         number, cost_bytes = next(self._ports.numbers), len(data) + CALL_COST_BYTES
         self._number = self._number or number
-        # Deferring a whole blob lets the peer write and sync it in a single step. Deferred pieces
+        # Deferring a whole blob lets the peer write and sync it in a single step. Deferred chunks
         # wait for their writers, so they must never fill the window that other writers wait for.
         is_whole = crc is None and len(data) == self._size_bytes
         is_deferred = is_whole and windows.used_bytes[lane] < WINDOW_BYTES // 2

@@ -130,8 +130,9 @@ def _close_unused(opening: Future[socket.socket]) -> None:
 
 
 class _Upgrade(asyncio.Protocol):
-    """Requests an HTTP upgrade to the blob link protocol, and passes the transport to the handler
-    if the server accepts.
+    """Requests an HTTP upgrade to the blob link protocol.
+
+    If the server accepts, the transport is passed to the handler.
     """
 
     def __init__(self, host: str, handler: DuplexHandler) -> None:

@@ -112,8 +112,10 @@ def _derive(secret: str, info: str, salt: bytes | None = None) -> bytes:
 
 
 def _authority_key(secret: str, purpose: str, peer_key: str) -> Ed25519PrivateKey:
-    """Derives the private key of a CA. The cluster secret is always one of the inputs, because the
-    key that encrypts stored credentials is derived from the same secret.
+    """Derives the private key of a CA.
+
+    The cluster secret is always one of the inputs, because the key that encrypts stored credentials
+    is derived from the same secret.
     """
     salt = None if peer_key == NO_PEER_KEY else peer_key.encode()
     return Ed25519PrivateKey.from_private_bytes(

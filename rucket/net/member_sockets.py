@@ -65,7 +65,7 @@ class MemberSockets(MemberTransport):
     """Connects this node to its peers.
 
     Args:
-        addresses: the address of each node, by name. Connections from other nodes are rejected.
+        addresses: the address of each node, by name. Connections from unlisted nodes are rejected.
         bind: the address on which this node listens.
         timeout_s: the handshake timeout, and the time for which a peer may leave data unread.
         feature_level: the feature level that this node announces.
@@ -301,8 +301,9 @@ class MemberListener(Listener):
 
 
 def _of_transport(connection: FramedConnection, name: str) -> Any:
-    """Returns a property of the connection's transport. Raises ConnectionResetError if the
-    connection was closed before it was set up.
+    """Returns a property of the connection's transport.
+
+    Raises ConnectionResetError if the connection was closed before it was set up.
     """
     if connection.transport is None:
         raise ConnectionResetError("the peer closed the connection")

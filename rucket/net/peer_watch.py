@@ -48,8 +48,9 @@ class WatchedPeer(Protocol):
 
 
 class PeerWatch:
-    """Owns the threads that monitor and communicate with a process's peers. The number of threads
-    does not depend on the number of peers.
+    """Owns the threads that monitor and communicate with a process's peers.
+
+    The number of threads does not depend on the number of peers.
 
     Args:
         read_report: returns the report of the process that sends the heartbeats. This is None if

@@ -1,5 +1,6 @@
-"""Implements the `PeerRegion` port over HTTPS. `rucket.wire.internode.region_server` is the
-server.
+"""Implements the `PeerRegion` port over HTTPS.
+
+`rucket.wire.internode.region_server` is the server.
 
 A region may have several nodes. The client uses the same node until it stops responding and then
 fails over to the next. A single bandwidth limit applies to all calls.
@@ -213,9 +214,7 @@ class RegionClient(PeerRegion):
         raise RegionRefusesError(f"region {self._name} refused the request: {reason}")
 
     def _refuse_foreign(self, node: HttpClient, error: Exception) -> None:
-        """Raises if the error shows that the peer failed authentication, which a retry cannot
-        fix.
-        """
+        """Raises if the peer failed authentication, which a retry cannot fix."""
         if isinstance(error, ssl.SSLCertVerificationError) or (
             isinstance(error, ssl.SSLError) and "ALERT" in str(error).upper()
         ):

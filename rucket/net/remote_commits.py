@@ -180,8 +180,9 @@ class RemoteCommits(Commits, Cluster):
             raise
 
     async def _give_up_late(self) -> NoReturn:
-        """Fails the requests that have timed out. A periodic scan is much cheaper than a timer for
-        each request.
+        """Fails the requests that have timed out.
+
+        A periodic scan is much cheaper than a timer for each request.
         """
         while True:
             await self._tasks.sleep(self._timeout_s / _CHECKS_PER_TIMEOUT)
@@ -207,8 +208,9 @@ class RemoteCommits(Commits, Cluster):
             await self._tasks.sleep(_RECONNECT_DELAY_S)
 
     async def _probe_disk(self) -> None:
-        """Checks the node's disk, and fails all pending requests if it is not writable. Otherwise,
-        the requests continue to wait.
+        """Checks the node's disk, and fails all pending requests if it is not writable.
+
+        Otherwise, the requests continue to wait.
         """
         try:
             await self._tasks.run_blocking(self._check_disk)

@@ -5,7 +5,8 @@
     writes, reads       use the blob link (`rucket.net.link_client`) from cluster version 5 on.
                         Before that, they are HTTPS requests on up to `THREAD_COUNT` threads each.
     queries             run in the caller's thread on a pooled HTTPS connection, within
-    `RESPONSE_TIMEOUT_S` deletions           run on a temporary thread, with a bounded queue
+                        `RESPONSE_TIMEOUT_S`
+    deletions           run on a temporary thread, with a bounded queue
     watchdog            probes the peer if a request has waited for `WAIT_S_MAX`
                           └── no response ──> the peer is down: requests in progress are aborted,
                                               and new requests fail until it responds again
@@ -301,7 +302,7 @@ class ReplicaClient(BlobPeer):
             raise self._unavailable() from error
         finally:
             self.end(connection)
-        # A node that does not know a request closes the connection if it has not read the body.
+        # A node that does not support a request closes the connection if the body is unread.
         is_refused = response.status == HTTPStatus.METHOD_NOT_ALLOWED
         self.release(connection, is_free=response.is_whole and not is_refused)
         return response
@@ -330,7 +331,7 @@ class ReplicaClient(BlobPeer):
             except DeviceUnavailableError:
                 raise
             except DeviceError:
-                pass  # The size request tells a damaged range from an unusable replica.
+                pass  # The size request distinguishes a damaged range from an unusable replica.
             else:
                 return None
         (found,) = self.sizes([blob_id])
@@ -507,8 +508,9 @@ class ReplicaClient(BlobPeer):
     # --- background operations
 
     def submit(self, work: Callable[[], None]) -> bool:
-        """Runs `work`, which must not raise, on a thread. Returns False if the client is
-        closing.
+        """Runs `work`, which must not raise, on a thread.
+
+        Returns False if the client is closing.
         """
         try:
             self._threads.submit(work)
@@ -518,8 +520,10 @@ class ReplicaClient(BlobPeer):
 
     @override
     def delete_soon(self, blob_ids: Sequence[BlobId]) -> None:
-        """Queues blobs for deletion on the peer. If the peer is unreachable, the request is
-        dropped, and the peer later removes the blobs as orphans.
+        """Queues blobs for deletion on the peer.
+
+        If the peer is unreachable, the request is dropped, and the peer later removes the blobs as
+        orphans.
         """
         with self.changed:
             if self._is_unreachable or len(self._doomed) > PENDING_DELETES_MAX:
@@ -598,8 +602,9 @@ class ReplicaClient(BlobPeer):
         return _Upload(self, blob_id, size_bytes, _ending(span, ended), span.headers)
 
     def wait_for_space(self, is_enough: Callable[[], bool]) -> bool:
-        """Waits until the send queue has space or the `is_enough` callback returns True. Returns
-        whether the peer is reachable.
+        """Waits until the send queue has space or the `is_enough` callback returns True.
+
+        Returns whether the peer is reachable.
 
         The wait is bounded, because every queued item is sent or abandoned within a timeout.
         """
@@ -735,7 +740,7 @@ class _Upload(ReplicaUpload):
         self._ended(has_it)
 
     def _send(self) -> None:
-        """Sends the queued pieces."""
+        """Sends the queued chunks."""
         try:
             while self._send_next():
                 pass
@@ -747,8 +752,9 @@ class _Upload(ReplicaUpload):
                 self._connection.close()
 
     def _send_next(self) -> bool:
-        """Sends the next piece or the end of the blob. Returns False if there is nothing to
-        send.
+        """Sends the next chunk or the end of the blob.
+
+        Returns False if there is nothing to send.
         """
         client = self._client
         with client.changed:

@@ -14,8 +14,9 @@ if TYPE_CHECKING:
 
 @contextmanager
 def cut_off_at(deadline_s: float, connected: socket.socket) -> Iterator[None]:
-    """Shuts down a connection when a deadline is reached. A socket timeout is not enough, because
-    it never expires while a response keeps arriving slowly.
+    """Shuts down a connection when a deadline is reached.
+
+    A socket timeout is not enough, because it never expires while a response keeps arriving slowly.
 
     The descriptor is duplicated, because `http.client` may close its socket at any time.
 

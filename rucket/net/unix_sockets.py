@@ -97,8 +97,9 @@ def _is_same_user(connection: FramedConnection) -> bool:
 
 
 class _ShortPath:
-    """A short path to a socket through its directory's descriptor. A socket address is limited to
-    108 bytes, and data directory paths can be longer.
+    """A short path to a socket through its directory's descriptor.
+
+    A socket address is limited to 108 bytes, and data directory paths can be longer.
     """
 
     def __init__(self, path: str) -> None:

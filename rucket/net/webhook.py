@@ -64,8 +64,9 @@ class Webhook:
         self.post(body, "application/json", "events")
 
     def post(self, body: bytes, content_type: str, what: str) -> None:
-        """Posts a signed message. The `what` argument describes the message in error messages.
-        Blocks.
+        """Posts a signed message.
+
+        The `what` argument describes the message in error messages. Blocks.
 
         Raises:
             DeliveryFailedError: the delivery failed or its outcome is unknown.

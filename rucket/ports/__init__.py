@@ -1,0 +1,1 @@
+"""The interfaces (ports) through which the core logic uses disks, networks, clocks and threads."""

@@ -1,6 +1,6 @@
 """The subset of ASGI that connects the HTTP server to the application.
 
-Rucket extends ASGI, or settles behavior that ASGI leaves open, as follows:
+Rucket extends ASGI, or defines behavior that ASGI leaves unspecified, as follows:
 
 - `Send` raises `ClientGoneError`, an OSError, after the client has disconnected.
 - ``http.request`` always contains ``body`` and ``more_body``.

@@ -27,8 +27,9 @@ class ListedFile(NamedTuple):
 
 
 class BackupTarget(Protocol):
-    """A directory, or a bucket prefix in another object store. Names are slash-separated paths. All
-    methods block and are thread-safe.
+    """A directory, or a bucket prefix in another object store.
+
+    Names are slash-separated paths. All methods block and are thread-safe.
 
     Any method raises BackupTargetError if the remote store is unreachable or rejects the request. A
     directory target raises StorageFullError or DeviceError instead.

@@ -16,14 +16,16 @@ class BlobWriter(Protocol):
 
     @property
     def blob_id(self) -> BlobId | None:
-        """The blob's ID, or None if it is not assigned yet. The ID is assigned no later than the
-        first write. Does not block.
+        """The blob's ID, or None if it is not assigned yet.
+
+        The ID is assigned no later than the first write. Does not block.
         """
         ...
 
     def reserve(self) -> BlobId:
-        """Assigns the blob's ID if necessary and returns it. This lets other nodes receive the blob
-        while it is being written locally.
+        """Assigns the blob's ID if necessary and returns it.
+
+        This lets other nodes receive the blob while it is being written locally.
         """
         ...
 
@@ -38,8 +40,9 @@ class BlobWriter(Protocol):
         ...
 
     def abort(self) -> None:
-        """Discards the blob, even if `finish` failed partway. Does nothing after a successful
-        `finish` or a previous `abort`.
+        """Discards the blob, even if `finish` failed partway.
+
+        Does nothing after a successful `finish` or a previous `abort`.
         """
         ...
 
@@ -128,8 +131,10 @@ class DeviceBlobStore(BlobSource, Protocol):
         ...
 
     def open_cached(self, blob_id: BlobId) -> BlobReader | None:
-        """Like `open`, but never blocks. Returns None if opening would wait for a device or if
-        anything unusual happens. The caller then uses `open`, which reports any error.
+        """Like `open`, but never blocks.
+
+        Returns None if opening would wait for a device or if anything unusual happens. The caller
+        then uses `open`, which reports any error.
         """
         ...
 
@@ -138,15 +143,17 @@ class DeviceBlobStore(BlobSource, Protocol):
         ...
 
     def list_ids(self, after: BlobId | None, limit: int) -> list[tuple[BlobId, int]]:
-        """Returns up to `limit` IDs greater than `after`, in order. Each ID is paired with the
-        blob's write time in milliseconds since the Unix epoch.
+        """Returns up to `limit` IDs greater than `after`, in order.
+
+        Each ID is paired with the blob's write time in milliseconds since the Unix epoch.
         """
         ...
 
 
 class Blobs(DeviceBlobStore, Protocol):
-    """All blobs on a node. Run blocking calls on the thread pool of the device involved
-    (`Tasks.run_on_device`).
+    """All blobs on a node.
+
+    Run blocking calls on the thread pool of the device involved (`Tasks.run_on_device`).
     """
 
     def device_of(self, blob_id: BlobId) -> int:
@@ -154,21 +161,24 @@ class Blobs(DeviceBlobStore, Protocol):
         ...
 
     def open_at(self, blob_id: BlobId, offset: int, size_bytes: int) -> BlobReader:
-        """Opens a blob like `open`, and indicates which range the caller will read first. If the
-        blob is on another node, opening it and reading that range take a single round trip.
+        """Opens a blob like `open`, and indicates which range the caller will read first.
+
+        If the blob is on another node, opening it and reading that range take a single round trip.
         """
         del offset, size_bytes
         return self.open(blob_id)
 
     def delete_local(self, blob_id: BlobId) -> None:
-        """Deletes a blob from this node only. In a cluster, `delete` also deletes the blob from the
-        other nodes that store it.
+        """Deletes a blob from this node only.
+
+        In a cluster, `delete` also deletes the blob from the other nodes that store it.
         """
         self.delete(blob_id)
 
     def device_for(self, storage_class: str, crowded: Collection[int] = ()) -> int:
-        """Chooses the device for the next blob of a storage class. The devices listed in `crowded`
-        are avoided if possible. Does not block.
+        """Chooses the device for the next blob of a storage class.
+
+        The devices listed in `crowded` are avoided if possible. Does not block.
         """
         ...
 
@@ -181,8 +191,10 @@ class Blobs(DeviceBlobStore, Protocol):
     def create(
         self, storage_class: str, size_bytes_expected: int | None, device: int | None = None
     ) -> BlobWriter:
-        """See `DeviceBlobStore.create`. Prefers `device`, a result of `device_for`, and falls back
-        to another device if that device is full or fails.
+        """See `DeviceBlobStore.create`.
+
+        Prefers `device`, a result of `device_for`, and falls back to another device if that device
+        is full or fails.
         """
         ...
 

@@ -197,6 +197,7 @@ class RepairBacklog(Protocol):
         self, blob_ids: Sequence[BlobId], nodes: Collection[str], excluded: Collection[str]
     ) -> list[BlobRedundancy]:
         """Queries `nodes` for the fragments and replicas that they hold of the given blobs.
+
         Blocks.
         """
         ...
@@ -212,8 +213,9 @@ class RepairBacklog(Protocol):
         ...
 
     def health(self) -> dict[str, str]:
-        """Returns this node's view of each node's health: healthy, warning or failed. Does not
-        block.
+        """Returns this node's view of each node's health: healthy, warning or failed.
+
+        Does not block.
         """
         ...
 

@@ -30,8 +30,9 @@ class Commits(Protocol):
         ...
 
     async def sync(self) -> None:
-        """Waits until everything in the index at the time of the call is durable. Returns
-        immediately if commits already wait for a sync.
+        """Waits until everything in the index at the time of the call is durable.
+
+        Returns immediately if commits already wait for a sync.
 
         Raises:
             CommitUnknownError: the request timed out.

@@ -69,8 +69,9 @@ class Devices(Protocol):
         ...
 
     def losses(self, number: int, after: str) -> Losses:
-        """Returns a page of the objects whose data was lost with a device. `after` is the
-        pagination cursor.
+        """Returns a page of the objects whose data was lost with a device.
+
+        `after` is the pagination cursor.
 
         Raises:
             ValueError: `after` is not a value of `Losses.next`.

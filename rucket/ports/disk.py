@@ -88,8 +88,9 @@ class File(Protocol):
         ...
 
     def link(self, path: str) -> None:
-        """Gives a name to a file from `Disk.create_unnamed`. The name is durable after
-        `Disk.sync_directory`.
+        """Gives a name to a file from `Disk.create_unnamed`.
+
+        The name is durable after `Disk.sync_directory`.
 
         Raises:
             FileExistsError: the path already exists.
@@ -113,8 +114,9 @@ class Disk(Protocol):
         ...
 
     def create_unnamed(self, directory: str) -> File:
-        """Creates an unnamed file on the device of `directory` (O_TMPFILE). The file is deleted on
-        close unless it has been linked.
+        """Creates an unnamed file on the device of `directory` (O_TMPFILE).
+
+        The file is deleted on close unless it has been linked.
         """
         ...
 

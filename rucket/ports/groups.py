@@ -15,8 +15,9 @@ class LocalGroups(Protocol):
     """A node's references and blobs, by placement group. All methods block and are thread-safe."""
 
     def blobs_of(self, digests: Sequence[GroupDigest]) -> list[list[BlobId]]:
-        """Returns the IDs of the blobs that each digest describes. The list for a digest is empty
-        if this node's index references a different set of blobs.
+        """Returns the IDs of the blobs that each digest describes.
+
+        The list for a digest is empty if this node's index references a different set of blobs.
 
         Raises:
             CorruptionError: The index is unreadable.
@@ -24,8 +25,9 @@ class LocalGroups(Protocol):
         ...
 
     def numbers_of(self, blob_ids: Sequence[BlobId]) -> list[int | None]:
-        """Opens each blob and returns its fragment number. The value is -1 for a replica, and None
-        for a blob that cannot be read.
+        """Opens each blob and returns its fragment number.
+
+        The value is -1 for a replica, and None for a blob that cannot be read.
 
         Raises:
             DeviceError: The process is out of file descriptors or memory.

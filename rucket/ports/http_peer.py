@@ -51,7 +51,7 @@ class PeerCall(Protocol):
     """A request in progress. The caller must end it with `finish` or `close`."""
 
     def send(self, piece: Buffer) -> None:
-        """Sends the next piece of the body.
+        """Sends the next chunk of the body.
 
         Raises:
             PeerLostError: the server stopped reading. A response may still be available.

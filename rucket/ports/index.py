@@ -20,8 +20,9 @@ T = TypeVar("T")
 
 @enum.unique
 class Table(enum.IntEnum):
-    """The index tables. The numbers are stored on disk and must never be reused.
-    `rucket.state.rows` describes the keys.
+    """The index tables.
+
+    The numbers are stored on disk and must never be reused. `rucket.state.rows` describes the keys.
     """
 
     META = 1
@@ -61,7 +62,7 @@ WholeRow = tuple[bytes, bytes, bytes]
 class GroupEnd:
     """Defines how keys are grouped by a common prefix.
 
-    The prefix ends with the first occurrence of the delimiter `mark` at or after byte `offset`. A
+    The prefix ends with the first occurrence of the delimiter at or after byte `offset`. A
     key without the delimiter forms its own group.
     """
 
@@ -91,8 +92,9 @@ class Snapshot(Protocol):
         ...
 
     def scan(self, table: Table, start: bytes, stop: bytes | None, limit: int) -> list[Row]:
-        """Returns the first `limit` rows with start <= key < stop. A `stop` of None is
-        unbounded.
+        """Returns the first `limit` rows with start <= key < stop.
+
+        A `stop` of None is unbounded.
         """
         ...
 
@@ -107,8 +109,9 @@ class ReadSnapshot(Snapshot, Protocol):
     def scan_groups(
         self, table: Table, start: bytes, stop: bytes, group_end: GroupEnd, limit: int
     ) -> list[Row]:
-        """Like `scan`, but returns only the first row of each group. The cost depends on the number
-        of groups, not on the number of rows.
+        """Like `scan`, but returns only the first row of each group.
+
+        The cost depends on the number of groups, not on the number of rows.
         """
         ...
 
@@ -147,8 +150,9 @@ class IndexReader(Protocol):
             return find(snapshot)
 
     def snapshot(self) -> AbstractContextManager[ReadSnapshot]:
-        """Opens a snapshot for the duration of the context. Never hold a snapshot across an await,
-        because it prevents old pages from being reclaimed.
+        """Opens a snapshot for the duration of the context.
+
+        Never hold a snapshot across an await, because it prevents old pages from being reclaimed.
         """
         ...
 

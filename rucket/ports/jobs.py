@@ -88,7 +88,8 @@ class Jobs(Protocol):
     """The jobs of all nodes."""
 
     def status(self) -> dict[str, tuple[JobStatus, ...] | None]:
-        """Returns each node's job status, or None for an unreachable node. The status may be a few
-        seconds old. Blocks.
+        """Returns each node's job status, or None for an unreachable node.
+
+        The status may be a few seconds old. Blocks.
         """
         ...

@@ -1,5 +1,6 @@
-"""The port for a key management service (KMS), which encrypts keys under named keys that never
-leave the service.
+"""The port for a key management service (KMS).
+
+A KMS encrypts keys under named keys that never leave the service.
 """
 
 from __future__ import annotations
@@ -8,8 +9,9 @@ from typing import Protocol
 
 
 class KeyService(Protocol):
-    """A KMS. Keys that it encrypts must stay decryptable for as long as the KMS key exists, which
-    may be years.
+    """A key management service.
+
+    Encrypted keys must stay decryptable for as long as the KMS key exists, which may be years.
     """
 
     @property
@@ -27,8 +29,9 @@ class KeyService(Protocol):
         ...
 
     def new_key(self, key_id: str, context: bytes) -> tuple[bytes, bytes]:
-        """Generates a random 32-byte key. Returns the key in plaintext, and encrypted under
-        `key_id` and bound to `context`. Blocks.
+        """Generates a random 32-byte key.
+
+        Returns the key in plaintext, and encrypted under `key_id` and bound to `context`. Blocks.
 
         Raises:
             KMSNotFoundException: the KMS key does not exist.
@@ -38,8 +41,10 @@ class KeyService(Protocol):
         ...
 
     def open_key(self, key_id: str, sealed: bytes, context: bytes) -> bytes:
-        """Decrypts a key that `new_key` generated. Blocks. With the wrong context, a KMS may return
-        a different key, which then fails to decrypt anything.
+        """Decrypts a key that `new_key` generated.
+
+        Blocks. With the wrong context, a KMS may return a different key, which then fails to
+        decrypt anything.
 
         Raises:
             KMSNotFoundException: the KMS key no longer exists.

@@ -35,8 +35,10 @@ class LogReader(Protocol):
     """Read access to the log from outside the node process. All methods block."""
 
     def read(self, after: int, last: int, size_bytes_max: int) -> Sequence[LogEntry]:
-        """Returns one or more records that follow the sequence number `after`. The result does not
-        extend beyond record number `last`, which must already have been applied.
+        """Returns one or more records that follow the sequence number `after`.
+
+        The result does not extend beyond record number `last`, which must already have been
+        applied.
 
         Raises:
             LogPositionLostError: the requested records have been discarded.
@@ -57,8 +59,10 @@ class Log(Protocol):
     """
 
     def submit(self, payload: bytes) -> None:
-        """Queues a command. The command is passed to the `apply` callback of `run` once it is in
-        the log, or to `refuse` if it cannot be appended.
+        """Queues a command.
+
+        The command is passed to the `apply` callback of `run` once it is in the log, or to `refuse`
+        if it cannot be appended.
 
         Raises:
             OverloadedError: the queue is full, and the command was not accepted.

@@ -58,7 +58,7 @@ class Traffic(msgspec.Struct, frozen=True, array_like=True):
 
     @classmethod
     def of(cls, numbers: Sequence[int]) -> Traffic:
-        """Reverses `numbers`."""
+        """Builds the counters from the flat tuple that `numbers` returns."""
         requests, client_errors, server_errors, received_bytes, sent_bytes, *latencies = numbers
         return cls(
             requests, client_errors, server_errors, received_bytes, sent_bytes, tuple(latencies)

@@ -52,7 +52,7 @@ class ForwardedResponse(Protocol):
         ...
 
     def read(self) -> bytes:
-        """Returns the next piece of the body, or empty bytes at the end."""
+        """Returns the next chunk of the body, or empty bytes at the end."""
         ...
 
     def close(self) -> None:
@@ -69,7 +69,7 @@ class ForwardedStream(Protocol):
         ...
 
     def write(self, data: Buffer) -> None:
-        """Send the next piece of the body."""
+        """Send the next chunk of the body."""
         ...
 
     def finish(self) -> ForwardedResponse:
@@ -94,8 +94,9 @@ class PeerRegion(Protocol):
         ...
 
     def handshake(self, own_name: str) -> RegionHandshake:
-        """Performs the handshake. Returns the peer region's identity and how much of this region's
-        log the peer has received.
+        """Performs the handshake.
+
+        Returns the peer region's identity and how much of this region's log the peer has received.
         """
         ...
 
@@ -112,14 +113,16 @@ class PeerRegion(Protocol):
         ...
 
     def read_keys(self, request: KeyRequest) -> KeyReply | None:
-        """Reads the state of some keys. Returns None if the peer region's release does not support
-        this request.
+        """Reads the state of some keys.
+
+        Returns None if the peer region's release does not support this request.
         """
         ...
 
     def commit_write(self, write: ConditionalWrite) -> WriteDecision | None:
-        """Commits a conditional write. Returns None if the peer region's release does not support
-        this request.
+        """Commits a conditional write.
+
+        Returns None if the peer region's release does not support this request.
         """
         ...
 

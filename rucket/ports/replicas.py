@@ -27,8 +27,9 @@ class DiskUsage(NamedTuple):
 
 
 class BlobHead(NamedTuple):
-    """The size of a stored blob and a range of its bytes. For a fragment, the bytes at the start
-    identify which fragment it is.
+    """The size of a stored blob and a range of its bytes.
+
+    For a fragment, the bytes at the start identify which fragment it is.
     """
 
     size_bytes: int
@@ -84,7 +85,7 @@ class ReplicaStore(Blobs, Protocol):
         ...
 
     def head_of(self, blob_id: BlobId, size_bytes: int) -> BlobHead | None:
-        """Returns a blob's size and up to `size_bytes` of its start.
+        """Returns a blob's size and at most its first `size_bytes` bytes.
 
         Returns None if the blob provides no redundancy: it is missing, unreadable or on a lost
         device.
@@ -95,7 +96,7 @@ class ReplicaStore(Blobs, Protocol):
         ...
 
     def lost_devices(self) -> frozenset[int]:
-        """Checks all devices, and returns the numbers of those that are gone."""
+        """Checks all devices, and returns the numbers of the lost devices."""
         ...
 
     def accepts_copies(self) -> bool:
@@ -119,13 +120,15 @@ class ReplicaStore(Blobs, Protocol):
 
 
 class ReplicaUpload(Protocol):
-    """A blob that is being streamed to a peer. The result is reported to the caller exactly
-    once.
+    """A blob that is being streamed to a peer.
+
+    The result is reported to the caller exactly once.
     """
 
     def write(self, piece: bytes) -> None:
-        """Queues `piece` for sending. Blocks while the send queue is full, but only briefly if the
-        peer stops reading.
+        """Queues `piece` for sending.
+
+        Blocks while the send queue is full, but only briefly if the peer stops reading.
         """
         ...
 
@@ -142,15 +145,17 @@ class PendingRead(Protocol):
     """A read request to a peer that is in progress."""
 
     def wait(self, seconds: float) -> bytes | None:
-        """Returns the bytes, or None if they have not arrived within `seconds`. Raises the same
-        errors as `BlobPeer.read`, within a bounded time.
+        """Returns the bytes, or None if they have not arrived within `seconds`.
+
+        Raises the same errors as `BlobPeer.read`, within a bounded time.
         """
         ...
 
 
 def never() -> bool:
-    """Always returns False. Pass this function as `may_skip` if a write must wait for a slow
-    peer.
+    """Always returns False.
+
+    Pass this function as `may_skip` if a write must wait for a slow peer.
     """
     return False
 
@@ -170,8 +175,9 @@ class BlobPeer(Protocol):
 
     @property
     def is_unwell(self) -> bool:
-        """Whether the peer is down, slow or erratic, so that other peers should be preferred. Does
-        not block.
+        """Whether the peer is down, slow or erratic, so that other peers should be preferred.
+
+        Does not block.
         """
         ...
 
@@ -201,8 +207,9 @@ class BlobPeer(Protocol):
     def send_batch(
         self, batch: bytes, ended: Callable[[bool], None], may_skip: Callable[[], bool] = never
     ) -> None:
-        """Sends a batch of small blobs (`rucket.model.replica_messages.encode_batch`). Blocks while
-        the send queue is full. The callbacks have the same meaning as in `send`.
+        """Sends a batch of small blobs (`rucket.model.replica_messages.encode_batch`).
+
+        Blocks while the send queue is full. The callbacks have the same meaning as in `send`.
         """
         ...
 
@@ -216,8 +223,9 @@ class BlobPeer(Protocol):
         ...
 
     def read(self, blob_id: BlobId, offset: int, size_bytes: int) -> bytes:
-        """Reads and verifies exactly `size_bytes` bytes of the peer's replica. The size limit is
-        `rucket.model.replica_messages.READ_SIZE_BYTES_MAX`.
+        """Reads and verifies exactly `size_bytes` bytes of the peer's replica.
+
+        The size limit is `rucket.model.replica_messages.READ_SIZE_BYTES_MAX`.
 
         Raises:
             FileNotFoundError: the peer has no replica.
@@ -258,8 +266,9 @@ class BlobPeer(Protocol):
         ...
 
     def confirm_groups(self, digests: Sequence[GroupDigest]) -> list[int | None]:
-        """Checks whether the peer holds all blobs that each digest describes. Requires cluster
-        version 5.
+        """Checks whether the peer holds all blobs that each digest describes.
+
+        Requires cluster version 5.
 
         The result has one value for each digest. If the peer holds the same fragment number of
         every blob, the value is that number. If the peer holds a replica of every blob, the value
@@ -294,18 +303,21 @@ class BlobPeer(Protocol):
 
     def report(self) -> NodeReport | None:
         """Returns the peer's status report, or None if the peer's release does not provide one.
+
         Raises the same errors as `work`.
         """
         ...
 
     def room(self) -> DiskUsage:
-        """Returns the used and total capacity of the peer's devices. Raises the same errors as
-        `work`.
+        """Returns the used and total capacity of the peer's devices.
+
+        Raises the same errors as `work`.
         """
         ...
 
     def log(self, after: int) -> Sequence[LogEntry]:
         """Returns one or more records from the peer's log that follow the given sequence number.
+
         Sequence numbers are the same on all nodes.
 
         Raises:
@@ -316,7 +328,7 @@ class BlobPeer(Protocol):
 
     def monitoring(self, query: str) -> bytes | None:
         """Returns the JSON response to a query for the peer's monitoring data, or None if the
-        peer's release does not know the query. Raises the same errors as `work`.
+        peer's release does not support the query. Raises the same errors as `work`.
         """
         ...
 

@@ -53,8 +53,10 @@ class Tasks(Protocol):
     """Spawns tasks and provides the operations that they can await."""
 
     def spawn(self, coroutine: Coroutine[Any, Any, T], name: str) -> Task[T]:
-        """Schedules a finite coroutine to start on the next loop iteration. An exception propagates
-        to the awaiter of the task, or is logged as an error if the task is never awaited.
+        """Schedules a finite coroutine to start on the next loop iteration.
+
+        An exception propagates to the awaiter of the task, or is logged as an error if the task is
+        never awaited.
         """
         ...
 
@@ -76,14 +78,16 @@ class Tasks(Protocol):
         ...
 
     async def run_blocking(self, work: Callable[..., T], *arguments: Any) -> T:
-        """Runs `work(*arguments)` off the event loop, for disk I/O or long computations. The work
-        runs to completion even if the awaiting task is cancelled.
+        """Runs `work(*arguments)` off the event loop, for disk I/O or long computations.
+
+        The work runs to completion even if the awaiting task is cancelled.
         """
         ...
 
     async def run_on_device(self, device: int, work: Callable[..., T], *arguments: Any) -> T:
-        """Like `run_blocking`, for work on the blob device with the given number. Each device has
-        its own thread pool, so a hung device delays only the requests that need it.
+        """Like `run_blocking`, for work on the blob device with the given number.
+
+        Each device has its own thread pool, so a hung device delays only the requests that need it.
 
         Raises:
             DeviceHangsError: the device is unresponsive. The work was not started.
@@ -99,8 +103,9 @@ class Tasks(Protocol):
         ...
 
     async def result_of(self, device: int, awaitable: Awaitable[T]) -> T:
-        """Awaits device work on behalf of a request, with a timeout. Work that has started
-        continues after the timeout.
+        """Awaits device work on behalf of a request, with a timeout.
+
+        Work that has started continues after the timeout.
 
         Raises:
             DeviceUnavailableError: the timeout expired.
@@ -108,8 +113,9 @@ class Tasks(Protocol):
         ...
 
     async def run_briefly(self, work: Callable[..., T], *arguments: Any) -> T:
-        """Like `run_blocking`, for short work that all other tasks must wait for anyway. The work
-        may run on the event loop, which saves two thread switches.
+        """Like `run_blocking`, for short work that all other tasks must wait for anyway.
+
+        The work may run on the event loop, which saves two thread switches.
         """
         ...
 
@@ -142,7 +148,7 @@ async def for_each_concurrently(
         for worker in workers:
             try:
                 await worker
-            except Exception as raised:  # noqa: BLE001 -- raised once all have ended
+            except Exception as raised:  # noqa: BLE001 -- re-raised after all workers finish
                 waiting.clear()
                 error = error or raised
     finally:

@@ -18,8 +18,9 @@ class Connection(Protocol):
     """A bidirectional connection."""
 
     def send(self, message: bytes) -> None:
-        """Sends a message, preserving order. If the peer has disconnected, the message is lost and
-        `receive` reports the disconnection.
+        """Sends a message, preserving order.
+
+        If the peer has disconnected, the message is lost and `receive` reports the disconnection.
         """
         ...
 

@@ -1,0 +1,1 @@
+"""The production implementations of the ports for tasks, threads, clocks and randomness."""

@@ -57,8 +57,9 @@ class AsyncioPromise(msgspec.Struct, eq=False):
 
 
 class AsyncioTasks:
-    """Implements the `Tasks` port with the running event loop and bounded thread pools. Each device
-    has its own pool, and a shared pool handles all other blocking work.
+    """Implements the `Tasks` port with the running event loop and bounded thread pools.
+
+    Each device has its own pool, and a shared pool handles all other blocking work.
 
     Args:
         thread_count: the size of each pool. Additional calls are queued.
@@ -146,8 +147,9 @@ class AsyncioTasks:
             ) from error
 
     def silence_s(self, device: int) -> float:
-        """Returns how long a device has had pending work without completing any. Work served from
-        memory does not count. Thread-safe.
+        """Returns how long a device has had pending work without completing any.
+
+        Work served from memory does not count. Thread-safe.
         """
         threads = self._devices.get(device)
         return 0.0 if threads is None else threads.silence_s

@@ -1,6 +1,6 @@
 """Timeouts that cost almost nothing unless they expire.
 
-The server applies a timeout to every piece of every request body and to every commit, and these
+The server applies a timeout to every chunk of every request body and to every commit, and these
 timeouts almost never expire. Setting and cancelling a timer per wait, as `asyncio.timeout` does,
 costs more than the wait itself. Instead, all waits are kept in a set that is scanned every
 `RESOLUTION_S` while it is not empty. A timeout can therefore fire up to `RESOLUTION_S` late.

@@ -48,8 +48,9 @@ class WorkerThreads:
         self._responded_s = 0.0
 
     def call(self, work: Callable[..., Any], arguments: tuple[Any, ...]) -> asyncio.Future[Any]:
-        """Runs `work(*arguments)` on a thread. The work runs to completion even if the future is
-        cancelled.
+        """Runs `work(*arguments)` on a thread.
+
+        The work runs to completion even if the future is cancelled.
         """
         if not self._idle and len(self._threads) < self._count:
             self._start_another()
@@ -61,8 +62,9 @@ class WorkerThreads:
     def call_inconclusive(
         self, work: Callable[..., Any], arguments: tuple[Any, ...]
     ) -> asyncio.Future[Any]:
-        """Like `call`, for work that may be served from memory. Completion counts as a sign of
-        device health only if the work had to wait for the device.
+        """Like `call`, for work that may be served from memory.
+
+        Completion counts as a sign of device health only if the work had to wait for the device.
         """
         future = self.call(self._watch, (work, arguments))
         self._inconclusive.add(future)
@@ -85,6 +87,7 @@ class WorkerThreads:
     @property
     def silence_s(self) -> float:
         """How long the oldest pending call has waited since the device last completed any I/O.
+
         Thread-safe.
         """
         while True:
@@ -153,7 +156,7 @@ class WorkerThreads:
             error: BaseException | None = None
             try:
                 result = work(*arguments)
-            except BaseException as raised:  # noqa: BLE001 - for whoever awaits the result
+            except BaseException as raised:  # noqa: BLE001 - passed to the awaiting task
                 error = raised
             with suppress(RuntimeError):  # the loop is closed, so nothing awaits the result
                 self._loop.call_soon_threadsafe(self._ended, future, result, error)

@@ -44,8 +44,8 @@ class BlobFetcher:
 
     Args:
         own: The local blob store.
-        index: Shows whether a blob is referenced. A blob that was deleted during the transfer is
-            not stored.
+        index: Used to check whether a blob is referenced. A blob that was deleted during the
+            transfer is not stored.
     """
 
     def __init__(self, own: ReplicaStore, members: Members, index: IndexReader) -> None:
@@ -84,7 +84,7 @@ class BlobFetcher:
                     for blob_id in named:
                         del untried[blob_id]
                         stored(blob_id, len(copies[blob_id]))
-                    # An empty run costs nothing, so that a pass without progress ends in a rest.
+                    # An empty batch costs nothing, so the job pauses after a pass without progress.
                     yield sum(len(data) + REQUEST_COST_BYTES for data in copies.values())
 
     def likely_sources(self, blob_id: BlobId) -> list[BlobPeer]:
@@ -172,9 +172,9 @@ class BlobFetcher:
     def _store(
         self, census: Census, pieces: Iterator[tuple[bytes, int]], may_store: Callable[[], bool]
     ) -> Generator[int, None, bool]:
-        """Writes a replica or fragment piece by piece, and returns whether it was stored.
+        """Writes a replica or fragment chunk by chunk, and returns whether it was stored.
 
-        Each piece is paired with the number of bytes that were read to produce it.
+        Each chunk is paired with the number of bytes that were read to produce it.
         """
         blob_id = census.blob_id
         writer = self._own.take_copy(blob_id, census.size_bytes)

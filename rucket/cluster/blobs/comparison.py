@@ -141,7 +141,8 @@ class Comparison:
         if not self._maps:
             return False
         may_have_dropped = len(self._maps) >= FOLLOWED_MAPS_MAX
-        # An unfinished full sweep covers the remaining references, but a routine one is too slow.
+        # An unfinished full scan covers the remaining references, unless it is a routine scan,
+        # which is too slow.
         full = self._sweeps.get(_FULL)
         is_covered = full is not None and not (full.is_routine or full.scan.is_complete)
         stop = full.scan.position if full is not None and is_covered else None
@@ -204,7 +205,7 @@ class Comparison:
         stop: bytes | None = None,
     ) -> None:
         cached = lru_cache(maxsize=_SELECTIONS_MAX)(select)
-        # A full sweep reads all erasure-coded references, to learn their fragment counts.
+        # A full scan reads all erasure-coded references, to learn their fragment counts.
         needs_counts = name in {_FULL, _URGENT}
         scan = GroupScan(
             self._index, cached, lambda: None if needs_counts else self.fragment_counts, stop

@@ -1,5 +1,6 @@
-"""Checks which nodes hold the blobs of a placement group, by sending a count and a digest instead
-of a list of IDs.
+"""Checks which nodes hold the blobs of a placement group.
+
+The request contains a count and a digest instead of a list of IDs.
 
 A node confirms a group only if its own index references the same blobs, it has just opened each of
 them, and all of them have the same fragment number. A confirmation is therefore as reliable as a

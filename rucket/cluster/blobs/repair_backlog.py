@@ -70,7 +70,8 @@ class ClusterRepairBacklog(RepairBacklog):
             except DeviceError:
                 continue
         absent = self._absent()
-        # Placement gives nothing to a node that is out, so its own count omits its fragments.
+        # Placement assigns no blobs to a node that is marked out, so the count that the node
+        # reports omits its fragments.
         for name in self._members.out & found.keys():
             own = found[name]
             missing_count = own.work.missing_blobs + absent.get(name, 0)

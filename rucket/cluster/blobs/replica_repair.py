@@ -17,7 +17,7 @@ placement groups of this node after each start, after the loss of a device, and 
 stays before the first command whose blob is still missing, so that a restart continues there.
 
 Repair only adds files. A node keeps its fragment when the placement changes
-(`rucket.cluster.blobs.fragment_plan`), and gives up only a confirmed duplicate.
+(`rucket.cluster.blobs.fragment_plan`), and deletes only a confirmed duplicate.
 
 Each step does a limited amount of work and returns its cost, which
 `rucket.jobs.compaction.PacedCompaction` uses to limit the rate.
@@ -292,7 +292,7 @@ class ReplicaRepairer:
         return applied == self._position
 
     def _next_entries(self, position: int, applied: int) -> Sequence[LogEntry]:
-        if applied < position:  # The log lost its tail and continues from there.
+        if applied < position:  # The log was truncated to before the cursor.
             raise LogPositionLostError(position, applied + 1)
         if applied == position or len(self._noted) >= NOTED_MAX:
             return ()
@@ -326,7 +326,8 @@ class ReplicaRepairer:
             if len(self._missing) >= MISSING_MAX:
                 return
             wanted = queue[0]
-            # An entry from the log holds back the cursor, so a suspicion must not replace it.
+            # An entry from the log holds back the cursor, so an entry from `suspect` must not
+            # replace it.
             is_known = not wanted.sequence_number and wanted.blob_id in self._missing
             if not is_known and self._ports.members.is_kept_here(wanted.blob_id):
                 self._inspect(wanted)

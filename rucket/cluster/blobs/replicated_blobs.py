@@ -183,7 +183,7 @@ class ReplicatedBlobs(Blobs):
 
         def named(blob_ids: list[BlobId]) -> None:
             for quorum in quorums:
-                quorum.give_up()  # The device failed, and another device took the blobs.
+                quorum.give_up()  # The device failed, so the blobs go to another device.
             quorums[:] = self._send_together(blob_ids, bodies, level)
 
         try:

@@ -106,8 +106,8 @@ class SurplusRemoval:
     def remove_duplicate(self, blob_id: BlobId) -> bool:
         """Deletes this node's fragment if another holder keeps the same fragment.
 
-        This is safe because the number of distinct fragments stays the same, and because the keeper
-        never deletes its fragment as a duplicate (`fragment_keepers`).
+        This is safe because the number of distinct fragments stays the same, and because the other
+        holder never deletes its fragment as a duplicate (`fragment_keepers`).
         """
         (evidence,) = self._gather([blob_id])
         census, own = evidence.census, self._members.own

@@ -33,7 +33,7 @@ class WideningPolicy:
 
     Args:
         delay_s: how long all nodes must have been reachable, with an unchanged placement.
-        own_room: the used and total space of this node. Blocks.
+        own_usage: returns the used and total space of this node. Blocks.
     """
 
     def __init__(

@@ -60,7 +60,7 @@ class Timing:
     Attributes:
         heartbeat_s: The interval between the leader's heartbeats.
         election_s: The minimum time without a leader before a node starts an election.
-        replacement_s: A voter that is silent for this long is replaced, if another node is
+        replacement_s: A voter that is unresponsive for this long is replaced, if another node is
             available.
     """
 
@@ -144,8 +144,9 @@ def make_engine(
     transport: Transport,
     on_role: Callable[[int, int], None],
 ) -> Any:
-    """Creates the pysyncobj instance for a node. `applied` is the index of the last applied
-    entry.
+    """Creates the pysyncobj instance for a node.
+
+    `applied` is the index of the last applied entry.
     """
     conf = SyncObjConf(
         autoTick=False,
@@ -154,7 +155,7 @@ def make_engine(
         appendEntriesPeriod=timing.heartbeat_s,
         appendEntriesBatchSizeBytes=2 * COMMAND_SIZE_BYTES_MAX,  # Never split an entry.
         raftMinTimeout=timing.election_s * 0.5,
-        raftMaxTimeout=timing.election_s * 0.9,  # Expires before the guard's deciding timer.
+        raftMaxTimeout=timing.election_s * 0.9,  # Expires before the guard's election timer.
         leaderFallbackTimeout=timing.election_s,  # Check quorum (thesis §6.2).
         connectionTimeout=timing.election_s,
         commandsWaitLeader=False,

@@ -43,9 +43,7 @@ if TYPE_CHECKING:
     from rucket.cluster.consensus.journal import Journal
 
 UNACKNOWLEDGED_BYTES_MAX: Final = 32 * 1024 * 1024
-"""Replication to a node pauses when this many bytes are unacknowledged, until the node catches
-up.
-"""
+"""Replication to a node is paused when more than this many bytes are unacknowledged."""
 
 _RETRY_S: Final = 0.5
 
@@ -133,7 +131,7 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         self._acknowledged = 0
         self._last_response: tuple[int, tuple[str, Message] | None] = (0, None)
         self.last_leader = ""
-        self._attempts: dict[str, int] = {}  # Per node. `_attempt` is the current message's.
+        self._attempts: dict[str, int] = {}  # The replication attempt number for each peer.
         self._attempt = 0
         self._held: dict[str, _Held] = {}
         self._sent: dict[str, _Sent] = {}
@@ -165,7 +163,8 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
                 self._hold(name, Confirm(0), is_behind=True)
                 self.early.append((name, Behind()))
             case "append_entries" if message["prevLogIdx"] is not None:
-                # The leader may sync in parallel (thesis §10.2.1). The next tick counts its log.
+                # The leader may sync in parallel (thesis §10.2.1). Its own copy of the entry counts
+                # toward the majority only in the next tick.
                 request = self._append_message(name, message)
                 self.early.append((name, request))
                 self._watch_unacknowledged(name, request)
@@ -296,7 +295,7 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
             self.late.append((name, HigherTerm()))
             return
         if self._contradicts_committed(message):
-            return  # The sender is deposed, or has another history, which a handshake reveals.
+            return  # The sender is deposed, or has diverged, which the handshake detects.
         self._contact_s = self._member.clock_s()
         self.postpone()
         self._attempt, self.last_leader = message.attempt, name
@@ -461,7 +460,7 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
             )
 
     def has_leader_contact(self) -> bool:
-        """Returns whether this node is the leader or has recently heard from the leader."""
+        """Returns whether this node is the leader or is in contact with the leader."""
         silence_s = self._member.clock_s() - self._contact_s
         return self._is_leader or silence_s < self._member.timing.election_s
 

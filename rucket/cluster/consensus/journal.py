@@ -5,8 +5,8 @@ are made durable together, before any other node learns of them (Raft §5.1, fig
 state"). A change of the commit index alone does not trigger a sync, because a restarted node learns
 the index again.
 
-A periodic *mark* record summarizes all earlier records, so that they can be discarded.
-`forget_before` selects the mark at which the journal starts from then on.
+A periodic *summary record* captures the state of all earlier records, so that they can be
+discarded. `forget_before` selects the summary record that becomes the new start of the log.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class Entry(NamedTuple):
     """An entry of the Raft log. The field order matches pysyncobj."""
 
     command: bytes
-    index: int  # type: ignore[assignment]  # nobody searches an entry
+    index: int  # type: ignore[assignment]  # `tuple.index` is never used
     term: int
 
 
@@ -94,7 +94,7 @@ class _Marked(msgspec.Struct, frozen=True, array_like=True, tag=6):
 
 
 class _Forgotten(msgspec.Struct, frozen=True, array_like=True, tag=7):
-    """Records a compaction. The journal now starts at the summary record with the given number."""
+    """Records a compaction. The log now starts at the summary record with the given number."""
 
     record_number: int
 
@@ -135,18 +135,18 @@ class Journal:
     """The in-memory Raft state, and the records that are not yet durable.
 
     Attributes:
-        incarnation: Distinguishes this journal from earlier journals of the same node. A node that
-            has lost the record of its vote must not vote again.
+        incarnation: Distinguishes this Raft log from earlier Raft logs of the same node. A node
+            that has lost the record of its vote must not vote again.
         entries: The retained entries. The first entry is a placeholder for the compacted prefix.
         term: The newest term that this node knows.
         voted_for: The candidate that received this node's vote in `term`, or an empty string.
         commit_index: The highest index that is known to be committed.
-        is_overtaken: Whether the WAL has fetched commands that this journal lacks. A command in the
-            WAL then proves nothing about the entry with the same sequence number, which may be a
-            different, uncommitted entry.
-        known_record_number: The number of a record that other nodes have seen but that this journal
+        is_overtaken: Whether the WAL has fetched commands that this Raft log lacks. A command in
+            the WAL then proves nothing about the entry with the same sequence number, which may be
+            a different, uncommitted entry.
+        known_record_number: The number of a record that other nodes have seen but that this log
             never contained, or 0 if no node has reported such a record. A nonzero value means that
-            the journal was rolled back, so its votes and acknowledgements are invalid.
+            the log was rolled back, so its votes and acknowledgements are invalid.
     """
 
     def __init__(self) -> None:
@@ -169,7 +169,7 @@ class Journal:
     # --- Queries
     @property
     def is_bootstrapped(self) -> bool:
-        """Whether the journal has been bootstrapped with a starting position."""
+        """Whether the Raft log has been bootstrapped with a starting position."""
         return self.first_index > 0
 
     @property
@@ -277,7 +277,7 @@ class Journal:
 
     # --- Changes
     def begin(self, incarnation: str) -> None:
-        """Sets the incarnation, which distinguishes a new journal from earlier ones."""
+        """Sets the incarnation, which distinguishes a new Raft log from earlier ones."""
         self._change(_Begun(incarnation))
 
     def append(self, command: bytes, index: int, term: int) -> None:
@@ -309,12 +309,12 @@ class Journal:
         self._change(_Restarted(anchor))
 
     def overtake(self, *, is_so: bool) -> None:
-        """Records whether the WAL may contain commands that the journal lacks."""
+        """Records whether the WAL may contain commands that the Raft log lacks."""
         if is_so != self.is_overtaken:
             self._change(_Overtaken(is_so))
 
     def outdate(self, known_record_number: int) -> None:
-        """Records that this journal has been rolled back to an earlier state."""
+        """Records that this Raft log has been rolled back to an earlier state."""
         self._change(_Outdated(known_record_number))
 
     def _change(self, record: _Record) -> None:

@@ -3,7 +3,7 @@
 Each step has three phases:
 
 1. `begin` returns the messages that may be sent immediately.
-2. The caller makes the journal's records durable.
+2. The caller makes the Raft log's records durable.
 3. `finish` returns the remaining messages and the entries to apply.
 
 The member must not be used between `begin` and `finish`. With more than one tick per sync, a leader
@@ -40,7 +40,7 @@ class RaftNode:
     """A node of the Raft group.
 
     Args:
-        name: The name of the voter, which must be unique to this journal.
+        name: The name of the voter, which must be unique to this Raft log.
         journal: The persistent state, restored from disk.
         applied: The index of the last applied entry.
         clock_s, random: A monotonic clock, and a source of random numbers from 0 to 1.
@@ -99,7 +99,7 @@ class RaftNode:
 
     @property
     def has_leader(self) -> bool:
-        """Whether this node is the leader or has recently heard from the leader."""
+        """Whether this node is the leader or is in contact with the leader."""
         return self._guard.has_leader_contact()
 
     @property
@@ -170,7 +170,7 @@ class RaftNode:
     def finish(self) -> tuple[list[tuple[str, Message]], list[Entry]]:
         """Returns the remaining messages and the newly committed entries.
 
-        Call this method once the journal's changes are durable. Apply the entries before calling
+        Call this method once the Raft log's changes are durable. Apply the entries before calling
         `complete_reads`.
         """
         messages, self._guard.late = self._guard.late, []

@@ -195,14 +195,14 @@ class Fetched(_Message, frozen=True, tag=16):
 
 
 class FetchCheckpoint(_Message, frozen=True, tag=18):
-    """Requests a piece of a checkpoint."""
+    """Requests a chunk of a checkpoint."""
 
     position: int
     offset: int
 
 
 class CheckpointPiece(_Message, frozen=True, tag=19):
-    """A piece of a checkpoint. The data is empty past the end or if the checkpoint was removed.
+    """A chunk of a checkpoint. The data is empty past the end or if the checkpoint was removed.
 
     Attributes:
         size_bytes: The size of the whole checkpoint, or 0 if the checkpoint was removed.
@@ -252,10 +252,10 @@ class Handshake(_Message, frozen=True, tag=17):
     """The handshake, which identifies the sender of a connection and reports its progress.
 
     Attributes:
-        name: The sender's name, including the incarnation of its journal.
+        name: The sender's name, including the incarnation of its Raft log.
         members: The voters of the sender's cluster. Empty if the sender has not yet joined.
         sequence_number: The sender's last command.
-        record_number: The newest durable record in the sender's journal, or 0 if not reported.
+        record_number: The newest durable record in the sender's Raft log, or 0 if not reported.
         journals: The highest record number that the sender has seen from each voter.
         had_data: Whether the sender has lost its cluster data.
         wall_ms: The sender's wall clock, or 0 if not reported.

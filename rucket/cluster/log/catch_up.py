@@ -1,7 +1,7 @@
 """Lets a lagging node fetch the committed commands that it lacks, and serves such requests.
 
 Raft log entries are retained only for a limited time. A node that needs older entries fetches the
-commands from a peer's WAL instead, in pieces, until it reaches a position from which the Raft log
+commands from a peer's WAL instead, in chunks, until it reaches a position from which the Raft log
 continues. If the peer's WAL does not reach back far enough, the node fetches the peer's checkpoint
 and restarts from that checkpoint.
 
@@ -233,7 +233,7 @@ class CatchUp:
             await self._tasks.run_blocking(tail.close)
 
     async def respond_with_piece(self, name: str, question: FetchCheckpoint) -> None:
-        """Sends a piece of a checkpoint to another node."""
+        """Sends a chunk of a checkpoint to another node."""
         try:
             piece = await self._tasks.run_blocking(
                 read_checkpoint_piece, self._disk, self._places.checkpoints, question

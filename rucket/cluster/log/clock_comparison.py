@@ -3,7 +3,7 @@
 The leader's clock sets the timestamp of every object. Each node therefore asks the voters for their
 time and, like NTP, attributes the response to the midpoint of the round trip. A clock is considered
 wrong if it is too far from a majority of voters that agree with each other. Without such a
-majority, no clock can be judged.
+majority, no clock can be identified as wrong.
 
 Source: RFC 5905, "Network Time Protocol Version 4", §8 and §10, for the offset and for choosing the
 sample with the shortest round trip.
@@ -135,9 +135,7 @@ class ClusterClock:
         return self._clock.wall_ms() - self._clock.monotonic_s() * 1000
 
     def answered(self, node: str, wall_ms: int, requested_s: float) -> None:
-        """Records the wall time that a peer reported. `requested_s` is when the request was
-        sent.
-        """
+        """Records the wall time that a peer reported for a request sent at `requested_s`."""
         self._others.answered(node, wall_ms, requested_s, self._clock.monotonic_s())
 
     def forget(self, node: str) -> None:

@@ -179,8 +179,7 @@ class Divergence:
         peer.rejects_this_node = self._session in history.rejected
         peer.claimed_record = max(peer.claimed_record, claimed_record)
         journal = self._ports.journal()
-        # Before a cluster exists, `choose_bootstrap_node` deals with nodes that bring different
-        # data.
+        # Before a cluster exists, `choose_bootstrap_node` handles nodes with different data.
         if handshake.members or journal.members_at(journal.last_index):
             self._compare(peer)
         self._update_exclusion(peer)
@@ -233,7 +232,7 @@ class Divergence:
             self._set_checked(peer)
         elif (entry := self._ports.recent(number)) is not None:
             self._conclude(peer, differs=tips_conflict(tip_of(entry), other.tip))
-        elif peer.is_voter or journal.is_bootstrapped:  # Learners spare each other the disk reads.
+        elif peer.is_voter or journal.is_bootstrapped:  # Two learners skip this disk read.
             peer.is_checked = False
             self._lookups[node_of(peer.name)] = peer
             if not self._is_looking_up:

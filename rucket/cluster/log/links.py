@@ -1,6 +1,6 @@
 """The metadata connections between nodes: one outgoing and one incoming connection per peer.
 
-A link is up once both nodes have exchanged handshakes. A link that fails or stays silent for too
+A link is up once both nodes have exchanged handshakes. A link that fails or is unresponsive for too
 long is reconnected after a pause.
 
 The handshake carries the node's consensus name. That name changes whenever the Raft log is
@@ -211,8 +211,8 @@ class Links:
     async def _receive_from(self, link: _Link, connection: Connection) -> list[bytes]:
         """Returns the next messages.
 
-        A hung process keeps its connections open. A peer that is silent for too long is therefore
-        sent a handshake and must respond.
+        A hung process keeps its connections open. A peer that sends nothing for too long is
+        therefore sent a handshake and must respond.
         """
         try:
             return await self._tasks.within(_SILENCE_S_MAX, connection.receive())

@@ -136,9 +136,7 @@ class AcceptedProposals:
         return len(self._payloads)
 
     def take(self, term: int, name: str, message: Forward) -> None:
-        """Accepts a node's proposals, except those that were already accepted in the current
-        term.
-        """
+        """Accepts a node's proposals, except those already accepted in the current term."""
         self._begin(term)
         key = (name, message.session)
         known = self._last_numbers.get(key, 0)
@@ -148,9 +146,7 @@ class AcceptedProposals:
         self._last_numbers[key] = max(known, last)
 
     def next_batch(self, term: int, count_max: int, size_bytes_max: int) -> list[bytes]:
-        """Returns the next batch to append. Proposals that were accepted in another term are
-        dropped.
-        """
+        """Returns the next batch to append, and drops proposals accepted in another term."""
         self._begin(term)
         size_bytes = count = 0
         for count, payload in enumerate(self._payloads):

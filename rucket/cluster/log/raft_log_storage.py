@@ -1,7 +1,7 @@
-"""The persistent storage of a node's Raft log, which the code calls the journal.
+"""The persistent storage of a node's Raft log.
 
-Raft is safe only if voters keep their state. A journal that is corrupt, or older than other nodes
-know it to be, is therefore moved aside. The node continues with an empty journal under a new
+Raft is safe only if voters keep their state. A Raft log that is corrupt, or older than other nodes
+know it to be, is therefore moved aside. The node continues with an empty Raft log under a new
 consensus name.
 """
 
@@ -36,13 +36,13 @@ _logger = logging.getLogger(__name__)
 
 
 class RaftLogStorage:
-    """The journal and its storage. Call `open` first, in a thread that may block.
+    """The Raft log and its storage. Call `open` first, in a thread that may block.
 
     Args:
         make_storage: Creates a log that syncs every write.
 
     Attributes:
-        memory: The record numbers that this node has seen from other journals.
+        memory: The record numbers that this node has seen from other voters.
     """
 
     def __init__(
@@ -64,10 +64,10 @@ class RaftLogStorage:
         return self.storage.synced_sequence_number
 
     def open(self, last: int) -> None:
-        """Loads the journal. `last` is the sequence number of the last command in the WAL.
+        """Loads the Raft log. `last` is the sequence number of the last command in the WAL.
 
         Raises:
-            UnknownFormatError: A newer release wrote the journal.
+            UnknownFormatError: A newer release wrote the Raft log.
         """
         self.memory.load()
         try:
@@ -96,7 +96,7 @@ class RaftLogStorage:
             journal.begin(self._random.token_bytes(4).hex())
 
     def _start_over(self, error: OperatingError) -> None:
-        """Moves the journal aside and starts an empty journal.
+        """Moves the Raft log aside and starts an empty one.
 
         The node gets a new consensus name, because its votes and acknowledgements are lost.
         """
@@ -109,7 +109,7 @@ class RaftLogStorage:
             kept,
         )
         self.storage.close()
-        self.memory.save()  # Save first, or a node without a journal would look new.
+        self.memory.save()  # Save first, or a node without a Raft log would look new.
         self._disk.make_directory(kept)
         for name in self._disk.list_directory(self._directory):
             self._disk.rename(f"{self._directory}/{name}", f"{kept}/{name}")
@@ -128,7 +128,7 @@ class RaftLogStorage:
             self.journal.written(records)
 
     async def let_go(self, applied: int, synced_sequence_number: int) -> None:
-        """Compacts the journal if it exceeds the size limit.
+        """Compacts the Raft log if it exceeds the size limit.
 
         Args:
             synced_sequence_number: The last command that is durable in the WAL.
@@ -146,11 +146,9 @@ class RaftLogStorage:
             await self.write()
             await self._tasks.run_blocking(self.storage.discard_before, record_number)
 
-    # --- Record numbers of other journals
+    # --- Record numbers of other voters
     def record_position(self, name: str, record_number: int) -> bool:
-        """Stores the latest Raft log record number of another voter, and returns whether it is
-        new.
-        """
+        """Stores another voter's latest Raft log record number, and returns whether it is new."""
         votes = name in self.journal.members_at(self.journal.last_index)
         return votes and self.memory.observe(name, record_number)
 
@@ -183,9 +181,9 @@ class RaftLogStorage:
         self.storage.close()
 
     async def restart_after_rollback(self, own: str, known: int, node: str) -> NoReturn:
-        """Records that the journal was rolled back, and restarts this node without a vote.
+        """Records that the Raft log was rolled back, and restarts this node without a vote.
 
-        `own` is the name of this node. `node` is the peer that has seen a record that the journal
+        `own` is the name of this node. `node` is the peer that has seen a record that the Raft log
         lacks. No further messages may be sent to that peer.
         """
         record_number = self.record_number

@@ -4,11 +4,11 @@ A submitted command is forwarded to the leader, which appends a batch of command
 The entry is committed when a majority has stored it. Every node then appends the commands to its
 WAL and applies them.
 
-Each node keeps two logs. The Raft log, or *journal*, holds terms, votes and entries that may still
-be truncated, and is synced before other nodes learn of a change. The *WAL* holds only committed
-commands, exactly as on a single node. The WAL needs no sync of its own, because the journal still
-has any commands that a power loss destroys. Events, checkpoints, backups and repair therefore read
-the same WAL with one node or many, and a single node can join a cluster without conversion.
+Each node keeps two logs. The *Raft log* holds terms, votes and entries that may still be truncated,
+and is synced before other nodes learn of a change. The *WAL* holds only committed commands, exactly
+as on a single node. The WAL needs no sync of its own, because the Raft log still has any commands
+that a power loss destroys. Events, checkpoints, backups and repair therefore read the same WAL with
+one node or many, and a single node can join a cluster without conversion.
 
 All nodes apply the same commands with the same sequence numbers and timestamps. Each timestamp is
 derived from the previous timestamp and the time that the leader assigned to the batch.
@@ -179,7 +179,7 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
         )
         self._memory = self._stored.memory
         self._is_memory_news = False
-        # A record that this journal lacks, and its witness.
+        # A record that the local Raft log lacks, and the peer that has seen the record.
         self._known_record: tuple[int, str] = (0, "")
         self._member: RaftNode | None = None
         self._name = node
@@ -917,8 +917,8 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
     async def _follow(self, name: str, anchor: SnapshotMetadata) -> None:
         """Continues as a learner from a position up to which this node has all commands.
 
-        A former voter keeps its journal until then, because the acknowledged entries may exist
-        nowhere else. The journal may end with an entry that was never committed. Reaching the next
+        A former voter keeps its Raft log until then, because the acknowledged entries may exist
+        nowhere else. The Raft log may end with an entry that was never committed. Reaching the next
         leader's first entry is then sufficient, because that leader has all committed entries
         (§5.4).
         """

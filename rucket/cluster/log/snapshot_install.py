@@ -1,9 +1,9 @@
 """Installs another node's checkpoint if this node is too far behind to catch up from a WAL.
 
-1. The running node fetches the checkpoint in pieces, verifies it, renames it to the seed file, and
+1. The running node fetches the checkpoint in chunks, verifies it, gives it its final name, and
   exits.
-2. The next start finds the seed file, replaces all index rows with its rows, starts a new WAL after
-  its position, and removes the seed file.
+2. The next start finds that file, replaces all index rows with its rows, starts a new WAL after
+  its position, and removes the file.
 
 A new node loads the rows in many transactions. A returning node needs a single transaction, because
 its other processes keep running and may be about to act on a read barrier or a commit. They must
@@ -63,7 +63,7 @@ def newest_checkpoint(disk: Disk, directory: str) -> int:
 
 
 def read_checkpoint_piece(disk: Disk, directory: str, question: FetchCheckpoint) -> CheckpointPiece:
-    """Reads a piece of a checkpoint for another node. Blocks."""
+    """Reads a chunk of a checkpoint for another node. Blocks."""
     for checkpoint in list_checkpoints(disk, directory):
         if checkpoint.position == question.position:
             with suppress(FileNotFoundError), closing(disk.open(checkpoint.path)) as file:
@@ -89,12 +89,12 @@ class IncomingSnapshot:
             self._file = None
 
     def take(self, piece: CheckpointPiece) -> bool:
-        """Stores a piece, and returns whether the checkpoint is complete. Blocks.
+        """Stores a chunk, and returns whether the checkpoint is complete. Blocks.
 
         Raises:
             CorruptionError: The received checkpoint is invalid and has been removed.
-            StorageFullError: The disk is full. The same piece may be retried.
-            DeviceError: The piece cannot be written.
+            StorageFullError: The disk is full. The same chunk may be retried.
+            DeviceError: The chunk cannot be written.
         """
         path = posixpath.join(self._places.seed, _UNFINISHED)
         if self._file is None:

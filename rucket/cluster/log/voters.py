@@ -108,8 +108,8 @@ def next_change(seen: VoterView) -> tuple[str, str] | None:
         return _promote(seen, unfit, ready)
     if not is_own_fit and not unfit:
         return HAND_OVER, seen.own  # A leader never removes itself.
-    # Among the fit voters, remove an unreachable voter first, then a voter in a crowded failure
-    # domain, then the last voter by name.
+    # Among the suitable voters, remove an unreachable voter first, then a voter in a crowded
+    # failure domain, then the last voter by name.
     fit = sorted(
         (name for name in others if name not in unfit),
         key=lambda name: (

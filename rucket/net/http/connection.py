@@ -7,8 +7,8 @@
        └──────────> ENDING <────────────┘
 
 In ENDING, incoming data is discarded for a while, so that the client can still read its response.
-The socket is read only while the next headers or the next piece of a body are needed. Pipelined
-requests wait in `_pending`, which is bounded. Source: RFC 9112 §9.
+The socket is read only while the next headers or more body data are needed. Pipelined requests wait
+in `_pending`, which is bounded. Source: RFC 9112 §9.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ LINGER_S: Final = 2.0
 """How long a closing connection keeps reading and discarding data."""
 
 PARTIAL_PIECE_S: Final = 0.2
-"""The approximate time after which a partially filled body piece is passed to the application."""
+"""The approximate time after which a partially filled body buffer is passed to the application."""
 
 TLS_HANDSHAKE: Final = 0x16
 """The first byte that a TLS client sends (RFC 8446 §5.1). No HTTP request starts with it."""
@@ -96,8 +96,9 @@ class ConnectionOwner(Protocol):
     date: DateHeader
 
     def opened(self, connection: Connection) -> bool:
-        """Registers a connection after accept or after its handshake. Returns whether to keep
-        it.
+        """Registers a connection after accept or after its handshake.
+
+        Returns whether to keep it.
         """
         ...
 
@@ -236,9 +237,7 @@ class Connection(asyncio.BufferedProtocol):
     # --- server callbacks
 
     def begin_with(self, opening: ProxyHeaderResult, proxies: Sequence[Network]) -> None:
-        """Stores the client details and any bytes that were read from the socket before the
-        transport was created.
-        """
+        """Stores the client details and any bytes read before the transport was created."""
         self._client = opening.client
         self._client_tls = opening.tls
         self._proxies = proxies if opening.is_from_proxy else ()
@@ -518,8 +517,10 @@ class Connection(asyncio.BufferedProtocol):
         self._end()
 
     def _end(self) -> None:
-        """Closes the connection gracefully. Closing with unread input would reset the connection,
-        and the client could lose its response.
+        """Closes the connection gracefully.
+
+        Closing with unread input would reset the connection, and the client could lose its
+        response.
         """
         if self._is_gone:
             return
@@ -557,8 +558,9 @@ class Connection(asyncio.BufferedProtocol):
 
 
 class _Response(msgspec.Struct, gc=False):
-    """Tracks the progress of a response and checks that its body matches its Content-Length. This
-    class is a `msgspec.Struct` for speed, because every request creates an instance.
+    """Tracks the progress of a response and checks that its body matches its Content-Length.
+
+    This class is a `msgspec.Struct` for speed, because every request creates an instance.
     """
 
     _is_head: bool
@@ -588,7 +590,7 @@ class _Response(msgspec.Struct, gc=False):
             raise RuntimeError("the response has no content length")
 
     def count(self, size_bytes: int, *, more: bool) -> None:
-        """Counts a piece of the body. Raises RuntimeError if the body is too long or too short."""
+        """Counts sent body bytes. Raises RuntimeError if the body is too long or too short."""
         self._left_bytes -= size_bytes
         if (self._left_bytes < 0 and not self._is_unsized) or (not more and self._left_bytes > 0):
             raise RuntimeError("the response body does not match its content length")

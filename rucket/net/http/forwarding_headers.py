@@ -75,8 +75,10 @@ def cipher_suite_name(text: str) -> str:
 
 
 def _lists(headers: HeaderPairs) -> dict[bytes, list[str]]:
-    """Splits the forwarding headers into lists. Quotes are ignored, so that a client cannot use an
-    unclosed quote to hide the values that a proxy appended.
+    """Splits the forwarding headers into lists.
+
+    Quotes are ignored, so that a client cannot use an unclosed quote to hide the values that a
+    proxy appended.
     """
     lists: dict[bytes, list[str]] = {}
     for name, value in headers:
@@ -121,7 +123,8 @@ def _address(text: str) -> tuple[str, int] | None:
 
 
 def _written_by(values: list[str], proxy_count: int) -> str:
-    """Returns the value that was added by the trusted proxy nearest to the client. The proxies
-    after it may not have added a value.
+    """Returns the value that was added by the trusted proxy nearest to the client.
+
+    The proxies after it may not have added a value.
     """
     return values[-proxy_count:][0] if values else ""

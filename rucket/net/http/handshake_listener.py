@@ -120,8 +120,9 @@ class HandshakeListener:
             del self._shaking[connection]
 
     async def _take_header(self, connection: Connection, client: socket.socket) -> bytes:
-        """Reads the PROXY header, if there is one, and passes it to the connection. Returns any
-        bytes that were read but do not belong to a PROXY header.
+        """Reads the PROXY header, if there is one, and passes it to the connection.
+
+        Returns any bytes that were read but do not belong to a PROXY header.
         """
         try:
             opening = await read_opening(client, self._proxies)

@@ -88,8 +88,9 @@ def parse_proxy_header(data: bytes) -> ProxyHeader | None:
 
 
 def begins_as_proxy_header(head: bytes) -> bool:
-    """Whether a malformed request is actually a PROXY header. Leading empty lines must already have
-    been removed.
+    """Whether a malformed request is actually a PROXY header.
+
+    Leading empty lines must already have been removed.
     """
     return head.startswith((_LINE_START, _SIGNATURE.lstrip(_LINE_END)))
 

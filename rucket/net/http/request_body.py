@@ -15,8 +15,9 @@ from typing_extensions import override
 SMALL_PIECE_BYTES: Final = 64 * 1024
 LARGE_PIECE_BYTES: Final = 1024 * 1024
 FRAMING_BYTES_MAX: Final = 4 * 1024
-"""The number of bytes by which the last piece of a body may exceed the normal piece size. This
-avoids an extra piece when chunk signatures make a body slightly larger than a round size.
+"""The number of bytes by which the last buffer of a body may exceed the normal size.
+
+This avoids an extra buffer when chunk signatures make a body slightly larger than a round size.
 """
 
 _CHUNKED_HEAD = b"POST / HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n"
@@ -45,9 +46,7 @@ class IncomingBody(Protocol):
 
     @property
     def is_ready(self) -> bool:
-        """Whether a full piece is buffered or the body has ended, so that `take` should be
-        called.
-        """
+        """Whether the buffer is full or the body has ended, so that `take` should be called."""
         ...
 
     @property
@@ -140,8 +139,9 @@ class SizedBody(IncomingBody):
         return self._left_bytes == 0
 
     def space(self) -> memoryview:
-        """Returns the unused part of the buffer. The result is empty only if the body is ready to
-        be read.
+        """Returns the unused part of the buffer.
+
+        The result is empty only if the body is ready to be read.
         """
         if not self._buffer:
             self._buffer = bytearray(_piece_size(self._left_bytes, SMALL_PIECE_BYTES))

@@ -30,8 +30,9 @@ class MalformedRequestError(Exception):
 
 
 class RequestHead(msgspec.Struct, frozen=True):
-    """The parsed request line and headers. This class is a `msgspec.Struct` for speed, because
-    every request creates an instance.
+    """The parsed request line and headers.
+
+    This class is a `msgspec.Struct` for speed, because every request creates an instance.
 
     Attributes:
         target: the raw path and query.

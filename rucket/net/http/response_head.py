@@ -53,8 +53,9 @@ class DateHeader:
         self.renew()
 
     def renew(self) -> None:
-        """Refreshes the header. Call this periodically, so that responses need not read the
-        clock.
+        """Refreshes the header.
+
+        Call this periodically, so that responses need not read the clock.
         """
         second = self._clock.wall_ms() // 1000
         if second != self._second:

@@ -28,9 +28,7 @@ detected.
 """
 
 OVERFLOW_CONNECTIONS_MAX: Final = 256
-"""The number of connections that are accepted above the limit, so that they can be sent an
-error.
-"""
+"""The number of connections that are accepted above the limit, only to receive an error."""
 
 MISUNDERSTOOD_INTERVAL_S: Final = 10.0
 """The minimum interval between log lines about clients that use the wrong protocol."""
@@ -159,8 +157,9 @@ class HttpServer:
         return True
 
     def closed(self, connection: Connection) -> None:
-        """Unregisters a connection. If other connections exceed the connection limit, the oldest of
-        them takes the free slot.
+        """Unregisters a connection.
+
+        If other connections exceed the connection limit, the oldest of them takes the free slot.
         """
         if connection not in self._connections:
             return

@@ -36,7 +36,7 @@ logging.getLogger("pika").setLevel(logging.CRITICAL + 1)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AmqpTarget:
-    """An exchange and the means to reach it. The exchange is declared if it has a type."""
+    """An exchange and its connection settings. The exchange is declared if it has a type."""
 
     host: str
     port: int
@@ -67,7 +67,7 @@ class AmqpSink:
             if self._session is None:
                 self._session = self._connect()
             self._session.publish(messages)
-        except Exception as error:  # No fault of the library may stop the other background jobs.
+        except Exception as error:  # A library error must not stop other background jobs.
             reason = str(error) if isinstance(error, OSError) else repr(error)
             raise DeliveryFailedError(
                 f"cannot deliver to the AMQP broker at {target.host}:{target.port}: {reason}"
@@ -170,7 +170,7 @@ class _Session:
         return not self._failure
 
     def close(self) -> None:
-        """Closes the connection, and waits briefly for the broker to agree."""
+        """Closes the connection, and waits briefly for the broker to confirm."""
         with suppress(OSError, AMQPError):
             if not self._connection.is_closed and not self._connection.is_closing:
                 self._connection.close()

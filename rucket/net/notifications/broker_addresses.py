@@ -1,4 +1,4 @@
-"""Applies the cloud metadata guard to client libraries that open their own sockets."""
+"""Blocks cloud metadata addresses for client libraries that open their own sockets."""
 
 from __future__ import annotations
 

@@ -37,7 +37,7 @@ logging.getLogger("kafka").setLevel(logging.CRITICAL + 1)
 
 @dataclass(frozen=True, slots=True)
 class KafkaTarget:
-    """A topic and the means to reach it. SASL is used if `username` is not empty."""
+    """A topic and its connection settings. SASL is used if `username` is not empty."""
 
     brokers: tuple[str, ...]
     topic: str
@@ -49,7 +49,7 @@ class KafkaTarget:
 
 
 class GuardedConnections(KafkaConnectionManager):  # type: ignore[misc]
-    """Applies the metadata guard to every connection, also to brokers that the cluster advertises.
+    """Blocks connections to cloud metadata addresses, even if the Kafka cluster advertises them.
 
     Attributes:
         last_error: Why the most recent connection failed. The producer reports only a timeout.
@@ -68,7 +68,7 @@ class GuardedConnections(KafkaConnectionManager):  # type: ignore[misc]
         await super()._connect(node, conn, *arguments, **options)
         error = conn.init_future.exception
         self.last_error = f"{node.host}:{node.port}: {error}" if error else ""
-        if "socket disconnected" in self.last_error:  # A broker refuses a client in this way.
+        if "socket disconnected" in self.last_error:  # This is how a broker rejects a client.
             self.last_error += ". Check tls, sasl_mechanism, username and password"
 
 
@@ -93,7 +93,7 @@ class KafkaSink:
             ]
             for future in sent:
                 future.get(timeout=target.timeout_s)
-        except Exception as error:  # No fault of the library may stop the other background jobs.
+        except Exception as error:  # A library error must not stop other background jobs.
             reason = str(error) if isinstance(error, KafkaError | OSError) else repr(error)
             if self._connections is not None and self._connections.last_error:
                 reason += f" (last connection attempt: {self._connections.last_error})"

@@ -46,8 +46,10 @@ class ReopeningSink:
                 self._sink.keep_alive()
 
     def close(self) -> None:
-        """Closes an idle connection. A call that is running in another thread is not awaited, and
-        its connection is closed when the process exits.
+        """Closes an idle connection.
+
+        A call that is running in another thread is not awaited, and its connection is closed when
+        the process exits.
         """
         if self._in_use.acquire(blocking=False):
             try:

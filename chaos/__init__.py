@@ -11,7 +11,7 @@
     cluster_changes      placement changes and cluster growth, scheduled like faults
     watched_objects      objects that are written before such a change and sampled during it
     redundancy           counts the distinct fragments and the replicas of an object
-    drawn_faults         faults that select their target nodes when they start
+    random_faults        faults that select their target nodes when they start
     random_plan          generates a random fault schedule from a seed
     overlapping          runs several faults concurrently
     deployment_stage     starts replicating regions behind an optional load balancer

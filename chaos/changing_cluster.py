@@ -1,4 +1,4 @@
-"""A local cluster whose nodes can be reconfigured and added while it runs."""
+"""A local cluster that supports reconfiguring and adding nodes at run time."""
 
 from __future__ import annotations
 

@@ -62,7 +62,7 @@ def own_cluster_stage(scenario: Scenario, toxiproxy: Path, member_count: int) ->
 
 @contextmanager
 def changing_cluster_stage(scenario: Scenario, rebalance: Rebalance) -> Iterator[Stage]:
-    """A fresh cluster for one scenario. It has no proxies, because no link is broken."""
+    """Start a fresh cluster without proxies, for a scenario that injects no network faults."""
     with ExitStack() as stack:
         count = rebalance.node_count + rebalance.joining_count
         places = [stack.enter_context(surroundings(scenario)).place for _ in range(count)]

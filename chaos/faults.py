@@ -83,8 +83,8 @@ class LoseDisk:
 class RestoreSnapshot:
     """Rolls a server back to an earlier copy of its data directory.
 
-    The server is killed to take the copy and then keeps running. When the fault ends, the server is
-    killed again and restarts from the copy.
+    The server is killed, its data is copied, and it is restarted. When the fault ends, the server
+    is killed again and restarts from the copy.
     """
 
     name: str = "started from an old copy"

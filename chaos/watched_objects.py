@@ -161,7 +161,7 @@ class WatchedObjects:
             self.seen.drops[key] = (spare_count, describe(blob))
         tracked.record(blob, down)
         self.seen.sample_counts[key] = self.seen.sample_counts.get(key, 0) + 1
-        if is_complete(blob) or spare_count < 0:  # A lost object has nothing left to wait for.
+        if is_complete(blob) or spare_count < 0:  # Do not wait for a lost object.
             self._complete_at_s[key] = started_s
 
     def await_moves(self) -> None:
@@ -170,7 +170,7 @@ class WatchedObjects:
         Call this method inside the `sampling` context.
         """
         objects = self.seen.objects
-        with suppress(WaitTimeout):  # The verdicts report what is left.
+        with suppress(WaitTimeout):  # The verdicts report any incomplete objects.
             wait_until(
                 lambda: any(tracked.has_moved for tracked in objects.values()),
                 timeout_s=_REPAIR_TIMEOUT_S,

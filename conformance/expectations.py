@@ -6,7 +6,7 @@ The expectations are stored in a TOML file:
     count_max = 3          # the number of known failures, which may only decrease
 
     [[known]]
-    cause = "ACLs: only the owner's"
+    cause = "Only owner ACLs are supported"
     tests = ["s3tests/functional/test_s3.py::test_…", …]
 
 The gate fails if an unlisted test fails (a regression) or if a listed test passes. This keeps the

@@ -147,9 +147,7 @@ class Knee:
 
     @property
     def knee(self) -> Step | None:
-        """The saturation point, which is the step with the fewest users that comes within
-        `gain_min` of the highest throughput.
-        """
+        """The saturation point: the first step within `gain_min` of the highest throughput."""
         if not self.steps:
             return None
         best = max(step.throughput for step in self.steps)

@@ -157,9 +157,7 @@ class S3User(User):
 
 
 class SmallObjects(S3User):
-    """Works on 1 KiB objects, with equal numbers of writes and reads and a few HEADs and
-    deletes.
-    """
+    """Writes and reads 1 KiB objects equally often, with a few HEADs and deletes."""
 
     @task(4)
     def write(self) -> None:

@@ -1,0 +1,1 @@
+"""Benchmarks of Rucket's throughput, latency and recovery, and comparisons with other stores."""

@@ -1,7 +1,7 @@
 """Measures the machine's current speed as the CPU time of a fixed calibration workload.
 
-A server's CPU time per request varies between machines and with cache contention. Dividing by this
-yardstick makes costs comparable. The workload resembles the work of a Python server.
+A server's CPU time per request varies between machines and with cache contention. Dividing by the
+calibration time makes costs comparable. The workload resembles the work of a Python server.
 """
 
 import hashlib

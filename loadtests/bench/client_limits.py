@@ -37,9 +37,7 @@ class ClientLimit:
 
 
 def near_limits(summaries: Sequence[Summary], target: str) -> list[ClientLimit]:
-    """Return the workloads in which the store under test reaches at least half of the highest rate
-    that the client can generate.
-    """
+    """Return the workloads in which the target reaches at least half the client's maximum rate."""
     found = []
     for ours in summaries:
         per_second_max = US / ours.client_cpu_us_per_unit

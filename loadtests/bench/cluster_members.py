@@ -54,9 +54,7 @@ class Logged(NamedTuple):
     batch_count: float
 
     def batch_size_since(self, earlier: "Logged") -> float:
-        """Return the mean number of commands per batch since an earlier measurement, or 1 if no
-        batches were written.
-        """
+        """Return the mean batch size since an earlier measurement, or 1 if nothing was written."""
         batch_count = self.batch_count - earlier.batch_count
         return (self.command_count - earlier.command_count) / batch_count if batch_count else 1.0
 
@@ -167,9 +165,7 @@ class Members:
             raise LoadError(f"cannot read {url}: {error}") from error
 
     def lacking(self, numbers: Sequence[int]) -> RepairTotals | None:
-        """Return the combined repair metrics of the nodes, or None if a node has not reported its
-        metrics yet.
-        """
+        """Return the sum of the nodes' repair metrics, or None if any node has no metrics yet."""
         found = []
         for number in numbers:
             try:

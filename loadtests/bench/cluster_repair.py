@@ -30,8 +30,9 @@ WHOLE_TIMEOUT_S = 1_800.0
 
 
 class Stored(NamedTuple):
-    """The numbers of small and large objects to upload, chosen so that both kinds use the same
-    amount of space on each node.
+    """The numbers of small and large objects to upload.
+
+    Both kinds use the same amount of space on each node.
     """
 
     small_count: int

@@ -28,8 +28,7 @@ SINGLE_NODE = "one node"
 
 @dataclass(frozen=True, slots=True)
 class Peers:
-    """The stores that a cluster is compared with. A store is skipped if no executable is given for
-    it.
+    """The stores to compare a cluster with. Stores without an executable are skipped.
 
     Attributes:
         baseline: Another `rucket` executable, which runs a cluster of the same size.

@@ -51,8 +51,7 @@ IDLE_S = 4.0
 WARM_UP_S = 1.0
 LEADER_TIMEOUT_S = 60.0
 CROWDING = 8
-"""The small PUT workload is repeated with the connection count multiplied by this factor, which
-produces larger batches.
+"""The factor for the connection count of the second small PUT run, which forms larger batches.
 """
 TRIES_MAX = 3
 SHARE_MAX = 0.6
@@ -228,9 +227,7 @@ def _find_leader(members: Members) -> int:
 
 
 def _watched(members: Members, act: Callable[[], T]) -> tuple[T, list[Usage]]:
-    """Call a function, and return its result and each node's resource usage per second during the
-    call.
-    """
+    """Call a function, and return its result and each node's resource usage per second."""
     before, began_s = _used_by_each(members), time.monotonic()
     result = act()
     after, seconds = _used_by_each(members), time.monotonic() - began_s

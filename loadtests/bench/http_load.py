@@ -184,9 +184,7 @@ class _Connection:
         return True
 
     def retry(self, poller: select.epoll) -> bool:
-        """Send the request again if its response requires a retry. Returns whether it was sent
-        again.
-        """
+        """Resend the request if its response requires a retry, and return whether it was resent."""
         if not self._must_retry:
             self._retry_count = 0
             return False

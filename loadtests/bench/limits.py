@@ -1,5 +1,6 @@
-"""Compares the store under test with the best that the machine can do. The reference is nginx for
-reads, and writing and syncing plain files for writes.
+"""Compares the store under test with the machine's maximum throughput.
+
+The reference is nginx for reads, and writing and syncing plain files for writes.
 
 Both sides handle the same bytes, and their runs alternate.
 """
@@ -47,8 +48,9 @@ class LimitSummary:
 
 @dataclass(frozen=True, slots=True)
 class Pair:
-    """Two functions that each run for a given duration and return a rate. The first measures the
-    store, and the second measures the machine's limit.
+    """The measurement functions for the store and for the machine's limit.
+
+    Each function runs for a given duration and returns a rate.
     """
 
     name: str

@@ -195,7 +195,7 @@ class Readers:
         self._due.put((since_s, number, since_s, request))
 
     def await_all(self, timeout_s: float) -> None:
-        """Wait until all wanted objects have arrived or the timeout expires.
+        """Wait until all expected objects have arrived or the timeout expires.
 
         Raises:
             LoadError: The region returned an error.
@@ -228,9 +228,7 @@ class Readers:
 
 
 class Listing:
-    """Lists a store to track how many numbered objects have arrived, counting from 0 up to the
-    first gap.
-    """
+    """Lists a store to count the numbered objects that have arrived, up to the first gap."""
 
     def __init__(self, store: Store, prefix: str) -> None:
         self._s3 = store.s3()
@@ -239,9 +237,7 @@ class Listing:
         self.whole_count = 0
 
     def check(self, object_count: int) -> int:
-        """Resume listing after the last object found, and return the number of objects before the
-        first gap.
-        """
+        """Resume the listing, and return the number of objects before the first gap."""
         while self.whole_count < object_count:
             last = object_key(self._prefix, self.whole_count - 1)
             listed = keys_of(

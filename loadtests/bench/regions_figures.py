@@ -127,8 +127,7 @@ def rate(acknowledged: Mapping[int, Acknowledged], started_s: float) -> float:
 def lost_with(
     region: int, acknowledged: Mapping[int, Acknowledged], there: set[int]
 ) -> tuple[int, float]:
-    """Return the number of writes that were lost when a region crashed, and the time span of the
-    loss.
+    """Return the number and the time span of the writes that were lost when a region crashed.
 
     The span runs from the oldest lost write to the region's last acknowledgement.
     """
@@ -165,9 +164,7 @@ def by_tenths(
 
 
 def nothing_since(said: Sequence[tuple[float, Backlog]]) -> float | None:
-    """Return the time at which the reported backlog last became empty, or None if the backlog is
-    not empty now.
-    """
+    """Return when the reported backlog last became empty, or None if it is not empty."""
     since_s = None
     for at_s, backlog in reversed(said):
         if backlog.record_count:

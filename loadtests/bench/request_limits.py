@@ -12,8 +12,9 @@ Limits = dict[str, dict[str, float]]
 
 
 def exceeded(found: Limits, limits: Limits, tolerance: float) -> list[str]:
-    """Return a message for each count that exceeds its limit. A count may always exceed its limit
-    by 1.
+    """Return a message for each count that exceeds its limit by more than the tolerance.
+
+    An excess of 1 is always tolerated.
     """
     lines = []
     for kind, columns in found.items():

@@ -38,8 +38,9 @@ class Body:
 
 @cache
 def bodies(size_bytes: int) -> tuple[Body, ...]:
-    """Return a small pool of bodies of the given size. Object n uses body n modulo the pool
-    size.
+    """Return a small pool of bodies of the given size.
+
+    Object n uses body n modulo the pool size.
     """
     count = max(1, min(BODY_COUNT, BODIES_BYTES_MAX // size_bytes))
     made = [random.Random(f"{size_bytes}/{n}").randbytes(size_bytes) for n in range(count)]

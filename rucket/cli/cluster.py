@@ -206,9 +206,9 @@ def remove_node(
 ) -> None:
     """Remove a node from the cluster.
 
-    The node's data moves to other nodes first, so keep it running until list-nodes no longer shows
-    it. Use --force for a lost node. If the node is reachable, --force is refused unless three other
-    nodes are reachable and safe-to-destroy agrees.
+    The node's data moves to other nodes first, so keep it running until `list-nodes` no longer
+    shows it. Use --force for a lost node. If the node is reachable, --force is refused unless three
+    other nodes are reachable and the `safe-to-destroy` check passes.
     """
     query = {"force": str(is_lost).lower(), "dry_run": str(is_planned).lower()}
     client = connect(endpoint, config)
@@ -424,7 +424,7 @@ def keep_blobs(
     *,
     is_confirmed: ConfirmedOption = False,
 ) -> None:
-    """Set a node's metadata aside, so that it can bring its blobs to a recovered cluster.
+    """Archive a node's metadata, so that the node can join a recovered cluster with its blobs.
 
     In a cluster of more than three nodes, the node on which you ran `recover` lacks some blobs. Run
     this command on the other surviving nodes. They then join as new nodes and keep their blobs.

@@ -105,7 +105,7 @@ def join(
     """Merge this region's existing objects with the objects of the other regions.
 
     Buckets with the same name and owner are merged. If a key exists on both sides, the newer object
-    becomes current and the older object is kept. See rucket geo conflicts.
+    becomes current and the older object is kept. See `rucket geo conflicts`.
     """
     body = {"dry_run": not is_confirmed}
     response = connect(endpoint, config).request("POST", "join", body=body, prefix=PREFIX)

@@ -132,7 +132,7 @@ def _flow(options: LoginOptions) -> LoginFlow:
 def _sign_in(cache: LoginCache, options: LoginOptions) -> None:
     _check(options)
     with cache.locked():
-        pass  # Report an unusable directory before the person goes to the browser.
+        pass  # Report an unusable directory before the user opens the browser.
     flow = _flow(options)
     tokens = flow.sign_in(
         lambda url, code: typer.echo(f"Open {url} and confirm the code {code}.", err=True)

@@ -72,8 +72,7 @@ class LoginCache:
 
     @contextmanager
     def locked(self) -> Iterator[None]:
-        """Locks the cache against other processes, because an issuer may accept a refresh token
-        only once.
+        """Locks the cache against other processes, because a refresh token may be single-use.
 
         Raises:
             OperatingError: Other users can access the directory, or waiting for the lock timed out.
@@ -97,9 +96,7 @@ class LoginCache:
             yield
 
     def read(self) -> SavedLogin:
-        """Returns the saved login. If the file is missing or damaged, the user counts as signed
-        out.
-        """
+        """Returns the saved login, or a signed-out login if the file is missing or damaged."""
         try:
             return msgspec.json.decode(self.path.read_bytes(), type=SavedLogin)
         except (FileNotFoundError, *UNDECODABLE):

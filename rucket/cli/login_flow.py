@@ -185,8 +185,9 @@ def _printable(value: object) -> str:
 
 
 def _session_name(id_token: str) -> str:
-    """Returns the user's name as the session name for logs, or an empty string to let the server
-    choose a name.
+    """Returns the user's name, which is used as the session name in logs.
+
+    An empty result lets the server choose a name.
     """
     try:
         claims = json.loads(base64.urlsafe_b64decode(id_token.split(".")[1] + "=="))

@@ -104,7 +104,7 @@ app = typer.Typer(
 )
 
 
-def _print_version(is_wanted: bool) -> None:  # noqa: FBT001 -- an option as it comes
+def _print_version(is_wanted: bool) -> None:  # noqa: FBT001 -- a CLI flag
     if is_wanted:
         _load(_COMMANDS["version"]).version()
         raise typer.Exit
@@ -124,8 +124,9 @@ def rucket(
 
 
 def without_minio_program(arguments: list[str]) -> list[str]:
-    """Converts ``minio [OPTION...] server ...``, which is a common container command, to the
-    arguments of ``rucket server``.
+    """Converts ``minio [OPTION...] server ...`` to the arguments of ``rucket server``.
+
+    Containers are commonly started with that command.
 
     Raises:
         ConfigurationError: the arguments name another command of MinIO.

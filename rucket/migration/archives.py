@@ -185,7 +185,7 @@ def _check_entry(path: Path, entry: zipfile.ZipInfo, *, is_repeated: bool) -> No
 
 
 def _is_iam_export(files: dict[str, bytes]) -> bool:
-    """Recognizes an IAM export. A bucket can have the name of its directory too."""
+    """Whether the files are an IAM export, rather than a bucket that is named ``iam-assets``."""
     return (
         any(name.startswith(f"{_IAM_DIRECTORY}/") for name in files)
         and f"{_IAM_DIRECTORY}/quota.json" not in files
@@ -194,7 +194,7 @@ def _is_iam_export(files: dict[str, bytes]) -> bool:
 
 def _iam_export(path: Path, files: dict[str, bytes]) -> IamExport:
     def take(name: str, kind: type[T], default: bytes | None = None) -> T:
-        # A missing file could have held a restriction, so only files without any have a default.
+        # Only files that cannot restrict access are optional and have a default.
         name = f"{_IAM_DIRECTORY}/{name}.json"
         content = files.pop(name, default)
         if content is None:

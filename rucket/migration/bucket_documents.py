@@ -36,7 +36,7 @@ def serialize(root: Element) -> bytes:
 def canonical(element: Element) -> tuple[object, ...]:
     """Returns a value that is equal for equivalent documents.
 
-    It ignores the order of elements, empty elements, and what the server adds to a document.
+    It ignores the order of elements, empty elements, and the elements that the server adds.
     """
     children = [
         canonical(child)
@@ -68,8 +68,10 @@ def _lifecycle(root: Element, notes: list[str]) -> bool:
 
 
 def _convert_rule(rule: Element, notes: list[str]) -> bool:
-    """Removes only actions. A rule with an unknown filter is left out, because it would otherwise
-    delete more objects.
+    """Removes unsupported actions from a lifecycle rule, and returns whether to keep the rule.
+
+    A rule with an unknown filter is skipped, because it would delete more objects without the
+    filter.
     """
     name = f"Rule {rule.findtext('ID', '')}"
     for path, consequence in _LIFECYCLE_EXTENSIONS.items():

@@ -33,7 +33,10 @@ class Transport(Protocol):
     def send(
         self, request: SignedRequest, content: bytes, credentials: SigningCredentials
     ) -> tuple[int, bytes]:
-        """Returns the status and the body of the response. Raises OperatingError without one."""
+        """Returns the status and the body of the response.
+
+        Raises `OperatingError` if the server does not respond.
+        """
         ...
 
 

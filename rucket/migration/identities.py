@@ -202,7 +202,7 @@ class IdentityImport:
         destination.write_iam("UntagUser", UserName=name, **{"TagKeys.member.1": _UNFINISHED_TAG})
 
     def _compare_credentials(self, name: str) -> None:
-        """Checks an existing user's status and key. The secret of a disabled user is unknowable."""
+        """Checks an existing user's status and key. A disabled user's secret cannot be verified."""
         destination, user = self._destination, self._export.users[name]
         is_enabled = user.status == _ENABLED
         status = destination.read_json(f"{_MINIO}/user-info", accessKey=name)["status"]

@@ -54,7 +54,9 @@ def are_equal(first: dict[str, Any] | None, second: dict[str, Any] | None) -> bo
 
 
 def translate_identity_policy(document: dict[str, Any], notes: list[str]) -> dict[str, Any]:
-    """Returns an IAM policy that never allows more, and adds the differences to `notes`.
+    """Translates a MinIO policy to an IAM policy, and adds the differences to `notes`.
+
+    The result never allows more than the original.
 
     Raises:
         MalformedPolicy: The policy cannot be translated.
@@ -74,7 +76,9 @@ def _translate(
 def translate_bucket_policy(
     document: dict[str, Any], bucket: str, notes: list[str]
 ) -> dict[str, Any] | None:
-    """Returns a bucket policy that never allows more, or None if the original allows nothing.
+    """Translates a MinIO bucket policy, or returns None if the policy allows nothing.
+
+    The result never allows more than the original.
 
     MinIO applies a bucket policy only to anonymous requests, and Rucket applies it to all requests.
     The difference is harmless if the policy only allows what anyone could do without a signature.
@@ -120,7 +124,7 @@ def encode(document: object) -> bytes:
 
 
 def _applies_to_anonymous(statement: dict[str, Any]) -> bool:
-    """Returns whether a principal matches the empty name, which anonymous requests have."""
+    """Returns whether a principal matches anonymous requests, whose user name is empty."""
     principal = statement.get("Principal")
     names = _as_list(principal.get("AWS") if isinstance(principal, dict) else principal)
     if not names:

@@ -85,7 +85,10 @@ def import_service_account(
 
 
 def _expiration_of(account: ServiceAccount) -> datetime | None:
-    """Returns the expiration in whole seconds. MinIO writes 1970 or the year 1 for none."""
+    """Returns the expiration in whole seconds.
+
+    MinIO stores the year 1970 or the year 1 for a key that never expires.
+    """
     if not account.expiration:
         return None
     try:

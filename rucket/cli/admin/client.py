@@ -118,7 +118,9 @@ class AdminClient:
     def send(
         self, request: SignedRequest, content: bytes, credentials: SigningCredentials
     ) -> tuple[int, bytes]:
-        """Signs and sends a request to any API. Returns the status and the body, also of an error.
+        """Signs and sends a request to any API.
+
+        Returns the status and the body, even for an error response.
 
         Raises:
             OperatingError: the server did not respond.

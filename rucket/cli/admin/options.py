@@ -70,7 +70,7 @@ def connect(endpoint: str | None, config: Path | None) -> AdminClient:
     return open_admin_client(endpoint, config, SystemClock())
 
 
-def read_secret(wanted: bool) -> dict[str, str]:  # noqa: FBT001 -- an option as it comes
+def read_secret(wanted: bool) -> dict[str, str]:  # noqa: FBT001 -- a CLI flag
     """Reads a secret key from standard input and returns it as a request field.
 
     If `wanted` is false, reads nothing and returns an empty dictionary.

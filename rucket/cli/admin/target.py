@@ -51,7 +51,7 @@ def open_admin_client(endpoint: str | None, config: Path | None, clock: Clock) -
     try:
         settings = _local_settings()
     except (ConfigurationError, PermissionError) as error:
-        # With an endpoint or a key of its own, the command can do without the settings.
+        # The settings are not required if an endpoint or a key was given explicitly.
         if url is None and _environment_key() is None:
             raise ConfigurationError(
                 f"{error}. Alternatively, set RUCKET_ACCESS_KEY and RUCKET_SECRET_KEY to the "
@@ -65,7 +65,8 @@ def open_admin_client(endpoint: str | None, config: Path | None, clock: Clock) -
     if settings.auth.has_default_credentials:
         key = _environment_key() or _root_key(settings)
     else:
-        # The AWS variables on a server are usually meant for another store, such as a backup's.
+        # The AWS variables on a server are usually meant for another store, such as a backup
+        # target.
         key = _key_from(_RUCKET_VARIABLES) or _root_key(settings)
     return _client_for(settings, key, clock)
 

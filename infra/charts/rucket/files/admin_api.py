@@ -160,7 +160,7 @@ class AdminApi:
         url = f"{pod.scheme}://{host}:{PORT}{target}"
         headers = signed_headers(method, url, content, credentials, "us-east-1")
         with closing(http.client.HTTPConnection(host, PORT)) as connection:
-            # DNS can still have the address of the pod's predecessor.
+            # DNS may still resolve to an earlier pod with the same name.
             connection.sock = socket.create_connection((pod.address, PORT), CONNECT_TIMEOUT_S)
             _detect_dead_peer(connection.sock)
             if pod.scheme == "https":

@@ -25,8 +25,7 @@ class RefusedError(Exception):
 
 @dataclass(frozen=True)
 class Change:
-    """The desired state of the StatefulSet, and the clients that prepare the cluster for the
-    change.
+    """The desired state of the StatefulSet, and the API clients that the hook uses.
 
     Attributes:
         claim_sizes, existing_claim, pod_checksum: see `Workload`.
@@ -58,7 +57,7 @@ class Change:
         return workload
 
     def wait(self, obstacle: Callable[[], str]) -> None:
-        """Polls until the callback reports no more reason to wait by returning an empty string.
+        """Polls the callback, which returns the reason to wait, until the reason is empty.
 
         The wait is limited only by the deadline of the Kubernetes Job.
         """

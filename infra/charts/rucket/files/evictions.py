@@ -50,7 +50,7 @@ class Evictions:
 
     def reconcile(self, workload: Workload, now: float) -> None:
         """Checks the pods once and updates their labels."""
-        # A scale-down must block evictions at once, also if the cluster is slow to respond.
+        # A scale-down must block evictions immediately, even if the cluster is slow to respond.
         was_blocked = bool(self._block_for_nodes_without_pods(workload))
         is_idle = all(pod.state == IN_SYNC and pod.is_serving for pod in workload.pods)
         if is_idle and not (was_blocked or self._behind_since) and now < self._idle_until:

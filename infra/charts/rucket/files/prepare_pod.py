@@ -135,7 +135,8 @@ def open_gate_outside_rollouts(api: KubernetesApi, set_name: str, name: str) -> 
             "This pod will become ready when the guard controller confirms that "
             f"{following.name} can be stopped safely."
         )
-        # The pod above may be waiting for this pod's predecessor. This pod pauses the update now.
+        # The pod with the next higher ordinal may still be waiting for the old instance of this
+        # pod. Open its gate, because this pod now pauses the update.
         if (above := workload.pod(f"{set_name}-{pod.ordinal + 1}")) and above.is_held:
             open_gate(api, above)
     else:

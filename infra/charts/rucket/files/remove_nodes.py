@@ -25,7 +25,7 @@ WAIT_S_MAX = 60
 
 
 def remove_nodes(change: Change) -> None:
-    """Removes every node from the cluster whose pod the change would delete.
+    """Removes nodes from the cluster if the change would delete their pods.
 
     Raises:
         RefusedError: the nodes cannot leave safely.

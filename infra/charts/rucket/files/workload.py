@@ -53,7 +53,7 @@ class Workload:
         update_revision: the revision that all pods should run. Empty until Kubernetes has
             processed the latest change.
         claim_sizes: the size of each volume claim template, by name.
-        existing_claim: the claim that is the data volume in place of a template, if any.
+        existing_claim: the existing claim that is used as the data volume, if any.
         was_restarted: whether `kubectl rollout restart` has annotated the pod template.
     """
 

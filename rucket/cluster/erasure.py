@@ -58,8 +58,8 @@ def parse_profile(text: str) -> Profile:
     counts = [int(each) if each.isascii() and each.isdecimal() else 0 for each in (data, parity)]
     if not plus or not all(_COUNT_MIN <= count <= _COUNT_MAX for count in counts):
         raise ValueError(
-            f"{text!r} is not a valid profile. Use DATA+PARITY with each number from {_COUNT_MIN} "
-            f"to {_COUNT_MAX}, such as 8+4"
+            f"{text!r} is not a valid erasure coding profile. Use DATA+PARITY with each number "
+            f"from {_COUNT_MIN} to {_COUNT_MAX}, such as 8+4"
         )
     return Profile(*counts)
 

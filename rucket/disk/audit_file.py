@@ -99,7 +99,7 @@ class AuditFile:
     def _try_lock(self, descriptor: int) -> bool:
         opened = os.fstat(descriptor)
         if not stat.S_ISREG(opened.st_mode):
-            raise OSError("it is not a regular file")
+            raise OSError("the path is not a regular file")
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             return os.path.samestat(opened, self._path.stat())

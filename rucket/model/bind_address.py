@@ -81,14 +81,17 @@ def parse_bind_address(text: str) -> BindAddress:
     match = _HOST_AND_PORT.fullmatch(text)
     if match is None:
         raise ValueError(
-            f"{text!r} is not HOST:PORT. Use a value such as 127.0.0.1:9000 or [::1]:9000"
+            f"{text!r} is not a valid HOST:PORT address. Use a value such as 127.0.0.1:9000 or "
+            "[::1]:9000"
         )
     port = int(match["port"])
     if not 1 <= port <= PORT_MAX:
         raise ValueError(f"port {port} is not between 1 and {PORT_MAX}")
     bracketed = match["bracketed"]
     if bracketed is not None and ":" not in bracketed:
-        raise ValueError(f"{text!r}: brackets are allowed only around an IPv6 address")
+        raise ValueError(
+            f"{text!r} is not a valid address: brackets are allowed only around an IPv6 address"
+        )
     return BindAddress(parse_host(match["plain"] if bracketed is None else bracketed), port)
 
 
@@ -101,7 +104,8 @@ def parse_member_address(text: str) -> BindAddress:
     address = parse_bind_address(text)
     if address.port == PORT_MAX:
         raise ValueError(
-            f"{text!r}: choose a port below 65535, because each node uses two consecutive ports"
+            f"{text!r} is not a valid cluster address: choose a port below 65535, because each "
+            "node uses two consecutive ports"
         )
     return address
 

@@ -69,7 +69,7 @@ class FrameWriter:
     def add(self, lane: Lane, parts: Sequence[bytes | bytearray | memoryview]) -> None:
         """Queues a message that consists of the given buffers."""
         message = _Outgoing(parts)
-        assert 0 < message.size_bytes <= MESSAGE_SIZE_BYTES_MAX, "callers limit their messages"
+        assert 0 < message.size_bytes <= MESSAGE_SIZE_BYTES_MAX, "the message size is out of range"
         self._lanes.setdefault(lane, deque()).append(message)
         self.queued_bytes += message.size_bytes
 

@@ -161,11 +161,13 @@ def decode_message(
     view = memoryview(message)
     end = _HEADER_SIZE.size + int.from_bytes(view[: _HEADER_SIZE.size], "big")
     if end > len(view):
-        raise MalformedMessageError("a message is truncated inside its header")
+        raise MalformedMessageError("a message from another node is truncated inside its header")
     try:
         return decoder.decode(view[_HEADER_SIZE.size : end]), view[end:]
     except UNDECODABLE as error:
-        raise MalformedMessageError(f"a message has an invalid header: {error}") from error
+        raise MalformedMessageError(
+            f"a message from another node has an invalid header: {error}"
+        ) from error
 
 
 def lane_of_read(size_bytes: int) -> Lane:

@@ -90,11 +90,11 @@ def decode_batch(body: bytes | bytearray | memoryview) -> list[tuple[BlobId, mem
     while at < len(content):
         start = at + BATCH_COST_BYTES
         if start > len(content):
-            raise MalformedMessageError("the batch is truncated inside a blob header")
+            raise MalformedMessageError("a batch of blobs is truncated inside a blob header")
         blob_id = BlobId(bytes(content[at : at + ID_SIZE_BYTES]))
         at = start + _SIZE.unpack_from(content, at + ID_SIZE_BYTES)[0]
         if at > len(content):
-            raise MalformedMessageError("the batch is truncated inside a blob")
+            raise MalformedMessageError("a batch of blobs is truncated inside a blob")
         copies.append((blob_id, content[start:at]))
     return copies
 

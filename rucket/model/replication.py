@@ -121,7 +121,7 @@ class ReplicationDestination(Configuration, frozen=True, kw_only=True):
     def place(self) -> Place:
         """The destination parsed from the ARN, which was validated before it was stored."""
         found = parse_bucket_arn(self.bucket)
-        assert found is not None, "the ARN was validated before it was stored"
+        assert found is not None, "a stored ARN must be valid"
         return found
 
 

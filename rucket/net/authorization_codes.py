@@ -56,7 +56,10 @@ class AuthorizationCodeClient:
 
     async def _run(self, work: Callable[[], _T]) -> _T:
         if self._waiting_count >= _WAITING_MAX:
-            raise IssuerError(f"{_WAITING_MAX} sign-ins are already waiting for {self._issuer.url}")
+            raise IssuerError(
+                f"{_WAITING_MAX} sign-ins are already waiting for the identity provider at "
+                f"{self._issuer.url}"
+            )
         self._waiting_count += 1
         try:
             return await asyncio.wrap_future(self._threads.submit(work))

@@ -117,7 +117,7 @@ def decode(message: bytes) -> tuple[int, int, bytes]:
     try:
         kind, request_id = _HEADER.unpack_from(message)
     except struct.error as error:
-        raise ConnectionLostError("the peer sent a message that is too short") from error
+        raise ConnectionLostError("the peer sent a truncated commit protocol message") from error
     return kind, request_id, message[_HEADER.size :]
 
 
@@ -135,5 +135,5 @@ def split_position(payload: bytes) -> tuple[int, bytes]:
     try:
         (position,) = _POSITION.unpack_from(payload)
     except struct.error as error:
-        raise ConnectionLostError("the peer sent a message that is too short") from error
+        raise ConnectionLostError("the peer sent a truncated commit protocol message") from error
     return position, payload[_POSITION.size :]

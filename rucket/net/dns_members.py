@@ -73,11 +73,13 @@ class DnsMembers(MemberFinder):
                     )
                 elif name == address.replace(".", "-").replace(":", "-"):
                     troubles.append(
-                        f"{host} has no stable host name: use a StatefulSet with this service as "
-                        "its serviceName"
+                        f"the pod {host} has no stable host name: use a StatefulSet with this "
+                        "service as its serviceName"
                     )
                 elif len(ports) > 1 or name in seen:
-                    troubles.append(f"the DNS lookup found more than one host or port for {name}")
+                    troubles.append(
+                        f"the DNS lookup found more than one host or port for node {name}"
+                    )
                     members.pop(name, None)
                 else:
                     members[name] = (address, ports[0])
@@ -114,7 +116,8 @@ class DnsMembers(MemberFinder):
                 hosts.setdefault(host, set()).add(self._port or record.port)
         if len(hosts) > HOSTS_MAX:
             raise _NoResponseError(
-                f"DNS returned {len(hosts)} hosts for {self._name}: check cluster.discover"
+                f"DNS returned {len(hosts)} hosts for {self._name}, but the limit is "
+                f"{HOSTS_MAX}: check cluster.discover"
             )
         return {host: sorted(ports) for host, ports in sorted(hosts.items())}
 

@@ -80,7 +80,7 @@ class Ec2Members(MemberFinder):
         try:
             instances = self._instances()
         except _NoResponseError as error:
-            return FoundMembers({}, (f"the API at {self._client.host} {error}",))
+            return FoundMembers({}, (f"the EC2 API at {self._client.host} {error}",))
         if not instances:
             troubles.append(f"no running instance has the tag {question.tag}={question.value}")
         for instance in instances:

@@ -369,7 +369,9 @@ class HttpClient:
         for *_, address in found:
             host = str(address[0])
             if is_metadata_address(host):
-                failure = failure or OSError(f"{host} is a cloud's metadata service")
+                failure = failure or OSError(
+                    f"{host} is a cloud metadata service, which Rucket never contacts"
+                )
                 continue
             try:
                 connected = socket.create_connection((host, self.port), self.timeout_s)

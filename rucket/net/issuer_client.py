@@ -130,7 +130,7 @@ class IssuerClient:
         if response is None or time.perf_counter() >= deadline_s:
             raise IssuerError(f"{url} did not respond within {self._timeout_s:g} s")
         if not response.is_whole:
-            raise IssuerError(f"the response of {url} exceeds {RESPONSE_SIZE_BYTES_MAX} bytes")
+            raise IssuerError(f"the response from {url} exceeds {RESPONSE_SIZE_BYTES_MAX} bytes")
         return response.status, response.body
 
 
@@ -145,7 +145,7 @@ def json_object(body: bytes, url: str) -> dict[str, Any]:
     except (ValueError, RecursionError):
         document = None
     if not isinstance(document, dict):
-        raise IssuerError(f"the response of {url} is not a JSON object")
+        raise IssuerError(f"the response from {url} is not a JSON object")
     return document
 
 

@@ -153,14 +153,16 @@ class _Upgrade(asyncio.Protocol):
 
     @override
     def data_received(self, data: bytes) -> None:
-        assert self._transport is not None, "the connection is open"
+        assert self._transport is not None, "the connection must be open"
         self._response += data
         head, end, rest = self._response.partition(b"\r\n\r\n")
         if self.outcome.done() or (not end and len(head) < _RESPONSE_SIZE_BYTES_MAX):
             return
         if not (end and head.startswith(_SWITCHING)):
             status_line = head.partition(b"\r\n")[0][:100].decode(errors="replace")
-            self.outcome.set_result(DeviceError(f"the response was {status_line}"))
+            self.outcome.set_result(
+                DeviceError(f"unexpected response to the protocol upgrade: {status_line}")
+            )
             return
         self.has_switched = True
         self.outcome.set_result(None)

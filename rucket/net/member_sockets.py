@@ -113,7 +113,7 @@ class MemberSockets(MemberTransport):
             except (OSError, ConnectionLostError) as error:
                 reason = self._explain(error)
                 raise ConnectionLostError(
-                    f"can't connect to {member} at {host}, port {port}: {reason}"
+                    f"can't connect to node {member} at {host}, port {port}: {reason}"
                 ) from error
             unless_connected.pop_all()
         return connection
@@ -216,7 +216,7 @@ class MemberListener(Listener):
     async def _let_in(self, connection: FramedConnection, client: socket.socket, host: str) -> str:
         """Runs the handshake and returns the peer's name, or an empty string if it is rejected."""
         task = asyncio.current_task()
-        assert task is not None, "a coroutine is run by a task"
+        assert task is not None, "this coroutine must run in a task"
         if len(self._shaking) >= HANDSHAKES_MAX:
             oldest = next(iter(self._shaking))
             reason = f"{HANDSHAKES_MAX} handshakes are already in progress"
@@ -254,7 +254,7 @@ class MemberListener(Listener):
         """
         begin = await first_bytes(client, 1)
         if not begin:
-            raise ConnectionLostError("it sent nothing")
+            raise ConnectionLostError("the client sent no data")
         if begin != _TLS_HANDSHAKE:
             raise _RefusedError(
                 Refusal.NO_TLS, "the client does not use TLS, so it is not a Rucket node"
@@ -282,7 +282,10 @@ class MemberListener(Listener):
     async def _handle(self, connection: FramedConnection, member: str, host: str) -> None:
         connections = self._connections[member]
         if len(connections) >= CONNECTIONS_PER_MEMBER_MAX:
-            reason = f"{member} has {CONNECTIONS_PER_MEMBER_MAX} newer connections"
+            reason = (
+                f"node {member} has more than {CONNECTIONS_PER_MEMBER_MAX} connections, so the "
+                "oldest was closed"
+            )
             self._refuse(Refusal.TOO_MANY, host, reason)
             oldest = next(iter(connections))
             del connections[oldest]

@@ -60,7 +60,7 @@ class RefusedConnections:
         now_s = asyncio.get_running_loop().time()
         if now_s >= self._suppressed_until_s.get(refusal, now_s):
             self._suppressed_until_s[refusal] = now_s + LOG_INTERVAL_S
-            _logger.warning("a connection from %s is refused: %s", host, why)
+            _logger.warning("refused a cluster connection from %s: %s", host, why)
 
 
 def explain_certificate(error: ssl.SSLCertVerificationError) -> str:
@@ -68,8 +68,10 @@ def explain_certificate(error: ssl.SSLCertVerificationError) -> str:
     if error.verify_code == _OTHER_NAME:
         return "another node has this address: correct cluster.peers"
     if error.verify_code in {_NOT_YET_VALID, _EXPIRED}:
-        return f"its clock and this node's are more than {CLOCKS_APART_DAYS_MAX} days apart"
+        return (
+            f"the clocks of the peer and this node are more than {CLOCKS_APART_DAYS_MAX} days apart"
+        )
     return (
-        "it has a different cluster.secret, or its first peer key is not in this node's "
+        "the peer has a different cluster.secret, or its first peer key is not in this node's "
         "cluster.peer_keys"
     )

@@ -210,7 +210,7 @@ class RegionClient(PeerRegion):
             return response.body
         reason = response.body.decode(errors="replace")[:500]
         if response.status == HTTPStatus.INSUFFICIENT_STORAGE:
-            reason = f"it is out of space: {reason}"
+            reason = f"the region is out of space: {reason}"
         raise RegionRefusesError(f"region {self._name} refused the request: {reason}")
 
     def _refuse_foreign(self, node: HttpClient, error: Exception) -> None:

@@ -219,7 +219,7 @@ class RemoteCommits(Commits, Cluster):
                 return
             if not self._obstacle:
                 _logger.error("writes are failing with 503: %s", error)  # noqa: TRY400
-            self._obstacle = f"nothing can be written now: {error}"
+            self._obstacle = f"this node cannot accept writes at the moment: {error}"
         else:
             self._obstacle = ""
         if self._obstacle:

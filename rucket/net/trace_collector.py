@@ -90,9 +90,11 @@ class TraceCollector:
         except FAILURES as error:
             raise DeliveryFailedError(f"{type(error).__name__} {error}") from error
         if status in _PASSING:
-            raise DeliveryFailedError(f"the collector responded with status {status}")
+            raise DeliveryFailedError(f"the trace collector responded with status {status}")
         if status != HTTPStatus.OK:
-            return CollectorResponse(len(spans), f"the collector responded with status {status}")
+            return CollectorResponse(
+                len(spans), f"the trace collector responded with status {status}"
+            )
         return CollectorResponse(min(refused_count(response), len(spans)))
 
     def close(self) -> None:

@@ -87,7 +87,9 @@ class Webhook:
                 f"cannot deliver {what} to {client.host}: {_reason_of(error)}"
             ) from error
         if status // 100 != 2:  # noqa: PLR2004 - 2xx
-            raise DeliveryFailedError(f"{client.host} responded with status {status}")
+            raise DeliveryFailedError(
+                f"the webhook at {client.host} responded with status {status}"
+            )
 
     def close(self) -> None:
         """Closes the connection."""

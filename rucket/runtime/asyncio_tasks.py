@@ -124,7 +124,7 @@ class AsyncioTasks:
             threads = self._devices[device] = WorkerThreads(self._loop, self._thread_count)
         if threads.silence_s >= self._device_timeout_s:
             raise DeviceHangsError(
-                f"device {device} hangs: its I/O requests have stopped completing"
+                f"device {device} is unresponsive: its I/O requests have stopped completing"
             )
         if threads.waiting_count >= self._waiting_count_max:
             raise OverloadedError(
@@ -139,7 +139,7 @@ class AsyncioTasks:
         except TimeoutError as error:
             if self.silence_s(device) >= self._device_timeout_s:
                 refusal = DeviceHangsError(
-                    f"device {device} hangs: its I/O requests have stopped completing"
+                    f"device {device} is unresponsive: its I/O requests have stopped completing"
                 )
                 self._devices[device].refuse_waiting(refusal)
             raise DeviceUnavailableError(

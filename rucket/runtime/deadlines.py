@@ -45,7 +45,7 @@ class Deadlines:
             TimeoutError: the timeout expired.
         """
         task = asyncio.current_task(self._loop)
-        assert task is not None, "only tasks can wait"
+        assert task is not None, "a timeout can be used only inside a task"
         wait = _Wait(task, time.monotonic() + seconds)
         self._waits.add(wait)
         if not self._is_watching:

@@ -227,8 +227,8 @@ class Fragments:
         needed = f"{found_count} of {self._coder.profile.data_count} required fragments"
         if silent:
             return DeviceUnavailableError(
-                f"blob {self._blob_id.hex()} has only {needed} available. More fragments may be on "
-                f"{', '.join(silent)}, which cannot be reached"
+                f"only {needed} of blob {self._blob_id.hex()} are available. More fragments may "
+                f"be on nodes that cannot be reached: {', '.join(silent)}"
             )
         return CorruptionError(f"blob {self._blob_id.hex()}", f"only {needed} are readable")
 
@@ -283,8 +283,8 @@ def _find_elsewhere(
         return Fragments(blob_id, coder, None, fragment_size_bytes, others), size_bytes
     if unresponsive:
         raise DeviceUnavailableError(
-            f"no fragment of blob {blob_id.hex()} was found. Fragments may be on "
-            f"{', '.join(unresponsive)}, which cannot be reached"
+            f"no fragment of blob {blob_id.hex()} was found. Fragments may be on nodes that "
+            f"cannot be reached: {', '.join(unresponsive)}"
         ) from trouble
     raise trouble
 

@@ -55,7 +55,7 @@ def open_copy(
     if unresponsive:
         raise DeviceUnavailableError(
             f"blob {blob_id.hex()} is unreadable on this node ({trouble}). A replica may be on "
-            f"{', '.join(unresponsive)}, which cannot be reached"
+            f"nodes that cannot be reached: {', '.join(unresponsive)}"
         ) from trouble
     raise trouble
 

@@ -308,7 +308,7 @@ class ReplicaRepairer:
 
     def _save_cursor(self) -> None:
         """Saves the cursor at the position before the first unfinished command."""
-        assert self._position is not None, "the log position has been read"
+        assert self._position is not None, "the log position must be loaded first"
         now_s = self._ports.clock.monotonic_s()
         if now_s - self._saved_s < _SAVE_INTERVAL_S:
             return

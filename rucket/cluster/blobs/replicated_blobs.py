@@ -388,7 +388,7 @@ class _ReplicatedWriter(BlobWriter):
         return self._quorum
 
     def _send(self, piece: bytes) -> None:
-        assert self._own.blob_id is not None, "a blob ID has been reserved"
+        assert self._own.blob_id is not None, "a blob ID must be reserved first"
         self._begin(self._own.blob_id)
         if piece:
             for upload in self._uploads:

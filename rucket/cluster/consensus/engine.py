@@ -115,7 +115,7 @@ def check_engine() -> None:
     if VERSION != ENGINE_VERSION:
         raise OperatingError(
             f"pysyncobj {VERSION} is installed, but this Rucket release needs {ENGINE_VERSION}. "
-            f"Run pip install pysyncobj=={ENGINE_VERSION}"
+            f"Run `pip install pysyncobj=={ENGINE_VERSION}`"
         )
 
 
@@ -167,7 +167,7 @@ def make_engine(
     others = [Peer(other) for other in sorted(journal.members_at(applied)) if other != name]
     engine = SyncObj(Peer(name), others, conf, nodeClass=Peer, transport=transport)
     engine._SyncObj__raftLastApplied = applied  # noqa: SLF001 -- it always begins with 1
-    assert engine.raftLastApplied == applied, "pysyncobj's private attribute has not been renamed"
+    assert engine.raftLastApplied == applied, "pysyncobj has renamed a private attribute"
     return engine
 
 

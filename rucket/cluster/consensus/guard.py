@@ -578,7 +578,7 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
     def _on_pre_vote(self, name: str, message: PreVote) -> None:
         is_wanted = self._pre_votes is not None and message.term == self._journal.term + 1
         if is_wanted and self._is_member(name):
-            assert self._pre_votes is not None, "a pre-vote is in progress"
+            assert self._pre_votes is not None, "a pre-vote must be in progress"
             self._pre_votes.add(name)
             self._campaign_if_wanted()
 

@@ -37,17 +37,17 @@ def choose_bootstrap_node(handshakes: Sequence[Handshake], node_count: int) -> t
     with_data = [each.name for each in handshakes if each.sequence_number > each.had_data]
     if lost and (len(with_data) != 1 or with_data[0] in lost):
         return "", (
-            f"cannot form a cluster: {_listed(lost)} belonged to a cluster and lost its Raft log. "
-            "Start the other nodes of that cluster with their data. If none of them has any data, "
-            "see “When a majority is lost for good” in disaster-recovery.md"
+            f"cannot form a cluster: {_listed(lost)} belonged to a cluster and lost its "
+            "Raft log. Start the other nodes of that cluster with their data. If none of them "
+            "has any data, see “When a majority is lost for good” in disaster-recovery.md"
         )
     if len(handshakes) < node_count:
         return "", ""
     if len(with_data) > 1:
         return "", (
-            f"cannot form a cluster: {_listed(with_data)} have data, but only one node may start "
-            "with data. Give the other nodes a new data_dir, and keep the old directories until "
-            "you have copied their objects through S3"
+            f"cannot form a cluster: nodes {_listed(with_data)} have data, but only one node may "
+            "start with data. Give the other nodes a new data_dir, and keep the old directories "
+            "until you have copied their objects through S3"
         )
     return min(with_data or [each.name for each in handshakes]), ""
 

@@ -171,11 +171,12 @@ class ClusterClock:
 
     def _notify(self, own: Deviation) -> None:
         if not own.is_wrong:
-            _logger.warning("the clock of %s is correct again", self._node)
+            _logger.warning("the clock of node %s is correct again", self._node)
             return
         _logger.error(
-            "the clock of %s is %.1f s %s the clocks of the other voters. This node cannot be "
-            "the leader until its clock is corrected. Check NTP (chronyc tracking, timedatectl)",
+            "the clock of node %s is %.1f s %s the clocks of the other voters. This node cannot "
+            "be the leader until its clock is corrected. Check NTP with `chronyc tracking` or "
+            "`timedatectl`",
             self._node,
             abs(own.milliseconds) / 1000,
             "ahead of" if own.milliseconds > 0 else "behind",

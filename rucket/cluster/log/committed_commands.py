@@ -72,7 +72,7 @@ class CommittedCommands:
         given_hlc, payloads = decode_batch(entry.command)
         known = self.last - journal.sequence_number_at(entry.index - 1)
         if known < 0:
-            detail = f"{-known} commands before entry {entry.index} are missing"
+            detail = f"{-known} commands before Raft log entry {entry.index} are missing"
             raise CorruptionError("the log", detail)
         first, first_hlc = self.last + 1, max(given_hlc, self.last_hlc + 1)
         return [

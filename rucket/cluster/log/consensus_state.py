@@ -31,7 +31,7 @@ REGION_MEMORY_FORMAT_VERSION: Final = 1
 
 def _interpret(fields: Any) -> dict[str, int]:
     if not isinstance(fields, dict):
-        raise TypeError("journals must be a JSON object")
+        raise TypeError('the "journals" field must be a JSON object')
     return {str(name): int(number) for name, number in fields.items()}
 
 

@@ -349,8 +349,8 @@ class Divergence:
             return ""
         nodes = ", ".join(sorted(map(node_of, self._conflicting)))
         return (
-            f"this node has a different history from {nodes}. Start all other nodes, so that a "
-            f"majority can decide which history continues. {_MANUAL}"
+            f"this node has a different history from these nodes: {nodes}. Start all other "
+            f"nodes, so that a majority can decide which history continues. {_MANUAL}"
         )
 
     def stop_if_rejected(self) -> None:
@@ -364,12 +364,13 @@ class Divergence:
         for node, peer in self._peers.items():
             if peer.rejects_this_node:
                 raise DivergedHistoryError(
-                    f"this node has a different history from the majority of its cluster, led by "
-                    f"{node} ({self._ports.commands.last} commands here, "
-                    f"{peer.history.tip.sequence_number} there). Either a node was restored from "
-                    "a snapshot while this node was down, or this data_dir belongs to another "
-                    "cluster. This node has stopped and has kept its data, which may include "
-                    "acknowledged writes that the cluster has lost. Do not delete the data_dir. "
-                    "To read those writes, run rucket cluster recover on a copy of it. To rejoin "
-                    f"the cluster, start this node with an empty data_dir. {_MANUAL}"
+                    "this node has a different history from the majority of its cluster, led by "
+                    f"node {node} (this node has {self._ports.commands.last} commands, and the "
+                    f"leader has {peer.history.tip.sequence_number}). Either a node was restored "
+                    "from a snapshot while this node was down, or this data_dir belongs to "
+                    "another cluster. This node has stopped and has kept its data, which may "
+                    "include acknowledged writes that the cluster has lost. Do not delete the "
+                    "data_dir. To read those writes, run `rucket cluster recover` on a copy of "
+                    "the data_dir. To rejoin the cluster, start this node with an empty "
+                    f"data_dir. {_MANUAL}"
                 )

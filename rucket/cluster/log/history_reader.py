@@ -61,8 +61,8 @@ class ClusterLogReader(LogReader):
                 return [entry for entry in entries if entry.sequence_number <= last]
         if awaited:
             raise DeviceUnavailableError(
-                f"record {after + 1} of the log is not on this node. The record may be on "
-                f"{' and '.join(awaited)}, which cannot be reached"
+                f"record {after + 1} of the log is not on this node. The record may be on nodes "
+                f"that cannot be reached: {', '.join(awaited)}"
             )
         raise lost
 

@@ -181,7 +181,7 @@ class Links:
                 try:
                     await self._use(self._links[node], node, connection)
                 except (ConnectionLostError, TimeoutError) as error:
-                    _logger.debug("lost the metadata connection to %s: %s", node, error)
+                    _logger.debug("lost the metadata connection to node %s: %s", node, error)
                 finally:
                     connection.close()
             await self._tasks.sleep(_RECONNECT_S)
@@ -197,8 +197,8 @@ class Links:
                 for _, message in decode_envelopes(messages):
                     if not isinstance(message, Handshake) or node_of(message.name) != node:
                         raise ConnectionLostError(
-                            f"{node} responded with a different node name than expected. Check "
-                            "the node addresses"
+                            f"the peer that was expected to be node {node} reported a different "
+                            "node name. Check the node addresses"
                         )
                     self._meet(link, message)
                 messages = await self._receive_from(link, connection)
@@ -239,8 +239,8 @@ class Links:
                 if isinstance(message, Handshake):
                     if node_of(message.name) != node:
                         raise ConnectionLostError(
-                            f"{node} responded with a different node name than expected. Check "
-                            "the node addresses"
+                            f"the peer that was expected to be node {node} reported a different "
+                            "node name. Check the node addresses"
                         )
                     name = message.name
                     self._user.handshake_received(message)
@@ -248,5 +248,5 @@ class Links:
                 elif name:
                     self._user.received(name, term, message)
                 else:
-                    raise ConnectionLostError(f"{node} sent no handshake")
+                    raise ConnectionLostError(f"node {node} sent no handshake")
             messages = await connection.receive()

@@ -29,7 +29,9 @@ async def report_outages(tasks: Tasks, log: ReplicatedLog) -> NoReturn:
         reason = await _problem(log)
         check_count = check_count + 1 if reason else 0
         if reported and not reason:
-            _logger.warning("serving requests again: %s is the cluster leader", log.view().leader)
+            _logger.warning(
+                "serving requests again: node %s is the cluster leader", log.view().leader
+            )
             reported = ""
         elif reason != reported and check_count * POLL_INTERVAL_S > WAIT_S_MAX:
             _logger.warning("requests are failing with 503: %s", reason)

@@ -190,8 +190,8 @@ class RaftLogStorage:
         self.journal.outdate(known)
         await self.write()
         raise EarlierStateError(
-            f"{own} was started with an earlier state of its data directory, from a copy or a "
-            f"snapshot. Its Raft log ends with record {record_number}, but {node} has seen record "
-            f"{known}. Because acknowledged commands are missing, {own} will rejoin as a "
-            "non-voter and catch up from the other nodes"
+            f"node {own} was started with an earlier state of its data directory, from a copy or "
+            f"a snapshot. Its Raft log ends with record {record_number}, but node {node} has "
+            f"seen record {known}. Because acknowledged commands are missing, node {own} will "
+            "rejoin as a non-voter and catch up from the other nodes"
         )

@@ -633,7 +633,7 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
             await self._go_on_from(member, reached)
         await self._apply_streamed()
         member = self._member
-        assert member is not None, "this node has joined the cluster"
+        assert member is not None, "this node must have joined the cluster"
         self._send_to_leader(member)
         command = self._next_batch(member)
         messages = member.begin(command)
@@ -693,8 +693,11 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
     def _give_up_late(self) -> None:
         late = self._own.give_up(self._clock.monotonic_s())
         if late:
-            assert self._refuse is not None, "the log has been started"
-            reason = f"{len(late)} commands have waited for the cluster for {WAITING_S_MAX:.0f} s"
+            assert self._refuse is not None, "the log must be started first"
+            reason = (
+                f"{len(late)} commands were not confirmed by the cluster within "
+                f"{WAITING_S_MAX:.0f} s"
+            )
             self._refuse(late, CommitUnknownError(reason))
 
     def _next_batch(self, member: RaftNode) -> bytes | None:
@@ -741,7 +744,7 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
             await self._commands.log.sync()
         self._commands.tip = tip_of(entries[-1])
         self._learners.committed(entries)
-        assert self._apply is not None, "the log has been started"
+        assert self._apply is not None, "the log must be started first"
         pause = self._apply(entries)
         self._own.applied(entries)
         if pause is not None:
@@ -780,7 +783,7 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
         if leader == self._name:
             self._wake()
         elif leader in self._reachable and self._barriers.has_request(self._clock.monotonic_s()):
-            assert self._member is not None, "a node that knows the leader has joined the cluster"
+            assert self._member is not None, "a node that knows the leader must have joined"
             self.send(
                 leader, ReadIndexRequest(self._barriers.number, self._lease.is_wanted(self._member))
             )
@@ -928,7 +931,7 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
             await self._commands.log.sync()
             journal.restart_behind(SnapshotMetadata(0, 0, self._commands.last, anchor.members))
             self._join(0)
-            assert self._member is not None, "this node has joined the cluster"
+            assert self._member is not None, "this node must have joined the cluster"
             self._member.record_leader_contact(name, journal.term)
         self.send(name, LearnerProgress(self._commands.last))
 

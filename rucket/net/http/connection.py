@@ -448,7 +448,7 @@ class Connection(asyncio.BufferedProtocol):
 
     async def _send(self, message: Message) -> None:
         response = self._response
-        assert response is not None, "a response is sent before the application returns"
+        assert response is not None, "a response must be sent before the application returns"
         if self._is_gone:
             response.is_complete = True
             raise ClientGoneError("the client has disconnected")
@@ -471,7 +471,7 @@ class Connection(asyncio.BufferedProtocol):
     def _keep_head_open(self) -> bool:
         """See `KEEP_HEAD_OPEN`."""
         response = self._response
-        assert response is not None, "the application is handling a request"
+        assert response is not None, "a request must be in progress"
         if self._is_gone:
             return False
         self._request_body()  # 100 Continue cannot follow the status line

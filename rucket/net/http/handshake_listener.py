@@ -88,7 +88,7 @@ class HandshakeListener:
             self._owner.closed(connection)
             return
         task = asyncio.current_task()
-        assert task is not None, "a coroutine is run by a task"
+        assert task is not None, "this coroutine must run in a task"
         self._shaking[connection] = task
         timeout_s = self._owner.limits.head_timeout_s
         try:
@@ -110,7 +110,7 @@ class HandshakeListener:
                     ssl_shutdown_timeout=LINGER_S,
                 )
         except OSError as error:  # any client error or timeout
-            _logger.debug("a handshake failed: %s", error)
+            _logger.debug("a TLS or PROXY protocol handshake failed: %s", error)
             client.close()
             self._owner.closed(connection)
         except asyncio.CancelledError:

@@ -121,7 +121,7 @@ def _client_of_line(line: str) -> tuple[str, int]:
             f"the header contains an invalid IPv{version} address"
         ) from None
     if max(int(source_port), int(destination_port)) > PORT_MAX:
-        raise MalformedProxyHeaderError(f"a port is above {PORT_MAX}")
+        raise MalformedProxyHeaderError(f"a port number is greater than {PORT_MAX}")
     return str(client_address(source)), int(source_port)
 
 

@@ -113,12 +113,14 @@ class HttpServer:
 
     def show_certificate(self, tls: ssl.SSLContext) -> None:
         """Uses the given TLS context for new connections."""
-        assert isinstance(self._listener, HandshakeListener), "the server is listening with TLS"
+        assert isinstance(self._listener, HandshakeListener), (
+            "the server must be listening with TLS"
+        )
         self._listener.context = tls
 
     async def stop(self, timeout_s: float) -> None:
         """Stops accepting, waits up to `timeout_s` for requests in flight, and aborts the rest."""
-        assert self._listener is not None, "the server is listening"
+        assert self._listener is not None, "the server must be listening"
         self._listener.close()
         self._is_stopping = True
         await asyncio.sleep(0)  # let just-accepted connections see the closed listener

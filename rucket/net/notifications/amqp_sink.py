@@ -150,7 +150,7 @@ class _Session:
 
     def publish(self, messages: Sequence[Message]) -> None:
         """Publishes messages and waits for their confirms."""
-        assert self._channel is not None, "the session is open"
+        assert self._channel is not None, "the session must be open"
         target = self._target
         properties = pika.BasicProperties("application/json", delivery_mode=_PERSISTENT)
         for message in messages:

@@ -101,8 +101,8 @@ def _run(options: argparse.Namespace) -> int:
     progress.say(f"report: {options.report / 'index.html'}")
     if all(one.skipped for one in evaluated):
         raise ChaosError(
-            "none of the scenarios can be run against this target. Run the `list` command to see "
-            "their requirements."
+            "none of the selected scenarios can be run against this target. Run the `list` "
+            "command to see their requirements."
         )
     if not all(one.passed for one in evaluated if not one.skipped):
         return ExitCode.FAILED
@@ -127,7 +127,7 @@ def _chosen(names: Sequence[str]) -> list[Scenario]:
     known = {scenario.name: scenario for scenario in SCENARIOS}
     known |= {new: replace(known[old], name=new) for old, new in CLUSTER_NAMES.items()}
     if unknown := [name for name in names if name not in known and name != _ALL]:
-        raise ChaosError(f"there is no scenario {unknown[0]}. Choose from: {', '.join(known)}")
+        raise ChaosError(f"unknown scenario {unknown[0]}. Choose from: {', '.join(known)}")
     if _ALL in names:
         # Host and pod scenarios run only when they are named explicitly.
         return [one for one in SCENARIOS if not one.breaks_stack or one.name in names]
@@ -240,7 +240,7 @@ def _print_status(one: RunResult) -> None:
     if one.skipped:
         print(f"SKIPPED {one.scenario.name}: {one.skipped}")
         return
-    print(f"{'holds ' if one.passed else 'BROKEN'} {one.scenario.name}", flush=True)
+    print(f"{'passed' if one.passed else 'FAILED'} {one.scenario.name}", flush=True)
     if one.scenario.breaks_stack:
         for event in one.events:
             back_s = event.end_s - event.mending_s

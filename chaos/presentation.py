@@ -66,9 +66,9 @@ def summary(evaluated: Sequence[RunResult]) -> str:
     run = [one for one in evaluated if not one.skipped]
     failed = [one.scenario.name for one in run if not one.passed]
     skipped = len(evaluated) - len(run)
-    text = f"{len(run) - len(failed)} of {len(run)} scenarios hold"
+    text = f"{len(run) - len(failed)} of {len(run)} scenarios passed"
     if failed:
-        text += f"; not {', '.join(failed)}"
+        text += f"; failed: {', '.join(failed)}"
     if skipped:
         text += f", and {skipped} could not be run here"
     return text + "."
@@ -114,11 +114,11 @@ def _overview(evaluated: Sequence[RunResult]) -> Section:
         figures = (seen.get(promise) for promise in _OVERVIEW)
         rows.append((one.scenario.name, "no" if broken else "yes", *figures, broken or None))
     failed = frozenset(number for number, one in enumerate(run) if not one.passed)
-    columns = ("scenario", "holds", *_OVERVIEW, "broken")
+    columns = ("scenario", "passed", *_OVERVIEW, "failed checks")
     blocks = [Table("", columns, tuple(rows), failed)] if run else []
     skipped = tuple((one.scenario.name, one.skipped) for one in evaluated if one.skipped)
     if skipped:
-        blocks.append(Table("Not run", ("scenario", "why"), skipped))
+        blocks.append(Table("Not run", ("scenario", "reason"), skipped))
     return Section("Scenarios", tuple(blocks))
 
 
@@ -248,7 +248,7 @@ def _plan_table(one: RunResult) -> Table:
 
 def _what_came(event: Event | None) -> tuple[Cell, ...]:
     if event is None:
-        return None, None, None, "left out: no suitable node"
+        return None, None, None, "skipped: no suitable node"
     times_s = (event.start_s, event.mending_s, event.end_s)
     return *(round(at_s, 1) for at_s in times_s), event.problem or None
 

@@ -52,7 +52,7 @@ def _change(seen: Observations, change_problems: Sequence[str]) -> Verdict:
 def _erasure_coding(seen: Observations) -> Verdict:
     large = {key: one for key, one in seen.objects.items() if seen.sizes_bytes[key] >= LARGE_BYTES}
     problems = [
-        f"{key} is stored as replicas"
+        f"object {key} is replicated, but should be erasure-coded"
         for key, tracked in large.items()
         if not (is_erasure_coded(tracked.first) and is_erasure_coded(tracked.last))
     ]
@@ -66,7 +66,7 @@ def _erasure_coding(seen: Observations) -> Verdict:
 def _redundancy_kept(seen: Observations) -> Verdict:
     problems = [
         (
-            f"the number of spare replicas or fragments of {key} fell from "
+            f"object {key} lost redundancy: its spare replicas or fragments dropped from "
             f"{seen.objects[key].target_spare_count} to {spare_count} ({location})"
         )
         for key, (spare_count, location) in sorted(seen.drops.items(), key=lambda drop: drop[1])

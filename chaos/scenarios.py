@@ -105,11 +105,11 @@ _NETWORK = (
     ),
     Scenario(
         "slicer",
-        "Requests and responses that arrive in 64-byte pieces are handled correctly.",
+        "Requests and responses that arrive in 64-byte chunks are handled correctly.",
         (
             Planned(
                 Network(
-                    "crumbs",
+                    "64-byte chunks",
                     (
                         Toxic("slicer", "upstream", attributes={"average_size": 64, "delay": 50}),
                         Toxic("slicer", attributes={"average_size": 64, "delay": 50}),

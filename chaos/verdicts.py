@@ -119,7 +119,7 @@ def _durability(histories: Mapping[str, Sequence[Operation]], apart_s: float = 0
             continue
         last = max(reads, key=lambda read: read.started_s)
         if last.started_s < max(change.ended_s for change in done):
-            problems.append(f"{key} could not be read after its last acknowledged change")
+            problems.append(f"key {key} could not be read after its last acknowledged change")
             continue
         newest_start_s = max(change.started_s for change in done) - apart_s
         admissible = {
@@ -130,8 +130,8 @@ def _durability(histories: Mapping[str, Sequence[Operation]], apart_s: float = 0
         }
         if not set(last.values) & admissible:
             problems.append(
-                f"{key} has the final value {last.values[0]}, but it should have one of these "
-                f"values: {sorted(map(str, admissible))}"
+                f"key {key} has the final value {last.values[0]}, but it should have one of "
+                f"these values: {sorted(map(str, admissible))}"
             )
     return verdict_of("durability", problems, f"{acknowledged} acknowledged changes")
 
@@ -152,7 +152,7 @@ def _linearizability(histories: Mapping[str, Sequence[Operation]]) -> Verdict:
             problems.append(f"{key}: no valid order of operations explains {error.operation}")
             evidence += _around(error.operation, ordered)
         except HistoryTooWideError as error:
-            problems.append(f"the history of {key} could not be checked: {error}")
+            problems.append(f"the history of key {key} could not be checked: {error}")
     count = sum(len(history) for history in histories.values())
     seen = f"{count} operations on {len(histories)} keys"
     return replace(verdict_of("linearizability", problems, seen), evidence=tuple(evidence))
@@ -209,7 +209,7 @@ def _sameness(notes: Notes) -> Verdict:
         seen = {node: shown.get(key, "an error") for node, shown in notes.shown.items()}
         if len(set(seen.values())) > 1:
             text = ", ".join(f"{value} at {node}" for node, value in seen.items())
-            problems.append(f"{key} is {text}")
+            problems.append(f"the nodes disagree on the value of key {key}: {text}")
     return verdict_of(
         "same on all nodes", problems, f"{len(keys)} keys on {len(notes.shown)} nodes"
     )

@@ -184,7 +184,7 @@ class WatchedObjects:
                     for key in objects
                 ),
                 timeout_s=_MOVE_TIMEOUT_S,
-                what="all objects to be complete",
+                what="all objects to be fully redundant",
             )
             if self._awaits_cleanup and not self.seen.drops:
                 wait_until(
@@ -259,7 +259,11 @@ class WatchedObjects:
             body = client.get_object(Bucket=self._bucket, Key=key)["Body"].read()
         except (ClientError, BotoCoreError) as error:
             return str(error)
-        return "" if body == body_of(key, self.seen.sizes_bytes[key]) else "the bytes differ"
+        return (
+            ""
+            if body == body_of(key, self.seen.sizes_bytes[key])
+            else "the downloaded data differs from the uploaded data"
+        )
 
 
 def _down_nodes(admin: AdminClient) -> set[str]:

@@ -127,7 +127,7 @@ def _conclude(run: Run, gate_result: GateResult | None) -> int:
         print(line)
     if gate_result is None:
         return 0
-    print("gate: open" if gate_result.passed else "gate: shut")
+    print("regression check: passed" if gate_result.passed else "regression check: failed")
     return 0 if gate_result.passed else ExitCode.FAILED
 
 
@@ -211,7 +211,12 @@ def _parser() -> argparse.ArgumentParser:
         help="directory of an earlier report to compare the results with",
     )
     run.add_argument(
-        "--trend", metavar="DIR", type=Path, nargs="*", default=[], help="reports, oldest first"
+        "--trend",
+        metavar="DIR",
+        type=Path,
+        nargs="*",
+        default=[],
+        help="report directories of earlier runs to show as a trend, oldest first",
     )
     run.add_argument("--workers", type=positive, default=2 * (os.cpu_count() or 1))
     run.add_argument("--test-timeout-s", type=positive, default=120)
@@ -219,7 +224,10 @@ def _parser() -> argparse.ArgumentParser:
         "--lifecycle-day-s",
         type=positive,
         default=2,
-        help="the server's storage.lifecycle.day_s",
+        help=(
+            "length of a lifecycle day in seconds. Must match the server's "
+            "storage.lifecycle.day_s setting"
+        ),
     )
     add_options(run)
     cached = commands.add_parser("cached-suite", help="print the path of the cached suite")

@@ -94,7 +94,7 @@ def comparison_report(first: Run, second: Run) -> Report:
 def _comparison_sentence(first: Run, second: Run) -> str:
     one, other = "; ".join(score_lines(first)), "; ".join(score_lines(second))
     if first.target == second.target:
-        return f"{one} became {other}."
+        return f"The score changed from {one} to {other}."
     return f"{first.target}: {one}. {second.target}: {other}."
 
 
@@ -147,7 +147,9 @@ def _gate(gate_result: GateResult) -> Section:
         return Section("Gate", (Text("There are no regressions and no unexpected passes."),))
     rows = [(name, "fails, but is not listed as failing") for name in gate_result.regressions]
     rows += [(name, "passes, but is listed as failing") for name in gate_result.unexpected_passes]
-    table = Table("", ("test", "what"), tuple(rows), frozenset(range(len(gate_result.regressions))))
+    table = Table(
+        "", ("test", "result"), tuple(rows), frozenset(range(len(gate_result.regressions)))
+    )
     return Section("Gate", (table,))
 
 
@@ -187,7 +189,7 @@ def _causes(run: Run) -> Section:
     more = causes[_CAUSES_SHOWN:]
     blocks: tuple[Block, ...] = (table,)
     if more:
-        blocks += (Table("Further causes", columns, tuple(more), is_long=True),)
+        blocks += (Table("Other causes", columns, tuple(more), is_long=True),)
     return Section("Causes of failures", blocks)
 
 
@@ -213,7 +215,7 @@ def _difference_blocks(first: Run, second: Run) -> tuple[Block, ...]:
         gained, lost = f"Passed only by {second.target}", f"Passed only by {first.target}"
     return (
         Text(
-            f"Of {difference.common_count} tests in both: {gained[0].lower()}{gained[1:]} "
+            f"Of {difference.common_count} tests in both runs: {gained[0].lower()}{gained[1:]} "
             f"{len(difference.gained)}, {lost[0].lower()}{lost[1:]} {len(difference.lost)}."
         ),
         *([_names(lost, difference.lost, is_bad=True)] if difference.lost else []),

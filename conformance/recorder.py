@@ -71,7 +71,9 @@ def pytest_runtest_makereport(
         functional.prefix = functional.choose_bucket_prefix(
             _plan()["bucket_prefix"], max_len=_PREFIX_LENGTH_MAX
         )
-        item.add_report_section(report.when, "prefix", f"left for {functional.prefix}")
+        item.add_report_section(
+            report.when, "prefix", f"switched to bucket prefix {functional.prefix}"
+        )
     return report
 
 

@@ -116,7 +116,7 @@ def cause_of(detail: str) -> str:
         code, operation = matches[-1]
         return f"{operation}: {code}"
     raised = _RAISED.findall(detail)
-    first = raised[0] if raised else (detail.strip().splitlines() or ["no word"])[-1]
+    first = raised[0] if raised else (detail.strip().splitlines() or ["no output"])[-1]
     if match := _STATUS.match(first.strip()):
         return f"returned {match[1]} instead of {match[2]}"
     if _NOT_RAISED in first:

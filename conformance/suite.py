@@ -109,9 +109,9 @@ def _git(*arguments: str) -> str:
             env={**os.environ, "GIT_TERMINAL_PROMPT": "0"},
         )
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise SuiteError(f"cannot run git {arguments[0]}: {error}") from error
+        raise SuiteError(f"cannot run `git {arguments[0]}`: {error}") from error
     if ended.returncode:
-        raise SuiteError(f"git {arguments[0]} failed: {ended.stderr.strip()[-500:]}")
+        raise SuiteError(f"`git {arguments[0]}` failed: {ended.stderr.strip()[-500:]}")
     return ended.stdout.strip()
 
 

@@ -95,9 +95,9 @@ def _conclude(outcome: Outcome) -> int:
         if not check.kept:
             measured = "nothing" if check.measured is None else f"{check.measured:.4g}"
             what = "all operations" if check.operation == TOTAL else check.operation
-            print(f"missed: {what}: {check.what} {check.limit:g}, measured {measured}")
+            print(f"threshold missed: {what}: {check.what} {check.limit:g}, measured {measured}")
     for wrong in outcome.recording.wrong_bytes[:5]:
-        print(f"wrong bytes: {wrong}")
+        print(f"data mismatch: {wrong}")
     print(summary(outcome))
     return 0 if outcome.passed else ExitCode.FAILED
 
@@ -171,7 +171,7 @@ def _compare(options: argparse.Namespace) -> int:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog=harness_command("load", "loadtests"), description=__doc__)
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
-    run = commands.add_parser("run", help="load a server")
+    run = commands.add_parser("run", help="run a load test against a server")
     run.set_defaults(run=_run)
     run.add_argument(
         "profile", choices=PROFILE_NAMES, help="mix of operations that the simulated users perform"

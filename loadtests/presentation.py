@@ -167,7 +167,7 @@ def _overview(outcome: Outcome) -> Section:
             for check in outcome.checks
         )
         failed = frozenset(n for n, check in enumerate(outcome.checks) if not check.kept)
-        columns = ("operation", "threshold", "limit", "measured", "kept")
+        columns = ("operation", "threshold", "limit", "measured", "passed")
         blocks.append(Table("Thresholds", columns, rows, failed))
     if wrong := outcome.recording.wrong_bytes:
         shown = tuple((text,) for text in wrong[:_WRONG_SHOWN])
@@ -239,7 +239,9 @@ def _knee(outcome: Outcome) -> Section:
         ),
     )
     rows = tuple((step.users, step.throughput, step == outcome.knee) for step in steps)
-    return Section("The knee", (chart, Table("", ("users", "operations per second", "knee"), rows)))
+    return Section(
+        "Saturation point", (chart, Table("", ("users", "operations per second", "knee"), rows))
+    )
 
 
 def _histograms(outcome: Outcome) -> Section:
@@ -288,7 +290,7 @@ def _server(outcome: Outcome) -> Section:
             levels(samples, "rucket_wal_pending_entries"),
         ),
         _sampled("Log entries written", "per second", rates(samples, "rucket_wal_appends_total")),
-        _sampled("Log fsync latency", "s a second", rates(samples, f"{_FSYNC}_sum")),
+        _sampled("Time spent in log fsyncs", "seconds per second", rates(samples, f"{_FSYNC}_sum")),
         _sampled("Log fsyncs", "per second", rates(samples, f"{_FSYNC}_count")),
     ]
     found = tuple(chart for chart in charts if chart is not None)

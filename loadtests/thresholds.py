@@ -85,7 +85,8 @@ def _limits(path: Path, name: str, body: Any) -> Limits:
         raise LoadTestError(f"{path}: {name} is not a table")
     if unknown := sorted(set(body) - set(known)):
         raise LoadTestError(
-            f"{path}: {name} has no threshold {unknown[0]}. Choose from: {', '.join(known)}"
+            f"{path}: table {name} contains the unknown threshold {unknown[0]}. Choose from: "
+            f"{', '.join(known)}"
         )
     for key, value in body.items():
         if isinstance(value, bool) or not isinstance(value, int | float) or value < 0:

@@ -515,7 +515,7 @@ class Contended(S3User):
         first, *lines = body.decode().split("\n")
         generation = int(first)
         if generation < newest or (generation == newest and not own <= set(lines)):
-            wrong = f"{key}: a line that was written is missing"
+            wrong = f"{key}: the object is missing a line from an acknowledged write"
             self.work.recording.wrong_bytes.append(wrong)
             raise WrongBytesError(wrong)
         return generation, lines, etag

@@ -49,15 +49,15 @@ def main(arguments: Sequence[str]) -> int:
     except (EndpointError, LoadError) as error:
         for one in _chain(error):
             messages.print(str(one), style="red", markup=False)
-        messages.print("Nothing was written.", style="red")
+        messages.print("No report was written.", style="red")
         return FAILED
     except KeyboardInterrupt:
-        messages.print("Interrupted. Nothing was written.", style="red")
+        messages.print("Interrupted. No report was written.", style="red")
         return INTERRUPTED
     print_report(report, console)
     if options.report is not None:
         write_report(report, options.report)
-        messages.print(f"written to {options.report}")
+        messages.print(f"report written to {options.report}")
     if report.verdicts:
         lines = "\n".join(to_lines(report.verdicts))
         messages.print(lines, markup=False, highlight=False, soft_wrap=True)

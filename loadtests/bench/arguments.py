@@ -104,7 +104,9 @@ def parse_size(text: str) -> int:
         raise ValueError(f"{text!r} is not a size. Use a value such as 1KiB or 1MiB.")
     size = int(match[1]) * SIZE_UNITS[match[2]]
     if not 0 < size <= SIZE_BYTES_MAX:
-        raise ValueError(f"{text!r} is not between 1 byte and {SIZE_BYTES_MAX} bytes")
+        raise ValueError(
+            f"invalid size {text!r}: the size must be between 1 byte and {SIZE_BYTES_MAX} bytes"
+        )
     return size
 
 
@@ -173,14 +175,22 @@ def _parser() -> argparse.ArgumentParser:
         help="warm-up time before each run, in seconds (default: 1, or 0.3 with --quick)",
     )
     parser.add_argument(
-        "--only", type=re.compile, metavar="REGEX", help="names of workloads to run"
+        "--only",
+        type=re.compile,
+        metavar="REGEX",
+        help="run only the workloads whose names match this regular expression",
     )
     parser.add_argument(
         "--quick",
         action="store_true",
         help="use short runs, whose results are too noisy to publish",
     )
-    parser.add_argument("--report", type=Path, metavar="DIR", help="write bench.json and bench.md")
+    parser.add_argument(
+        "--report",
+        type=Path,
+        metavar="DIR",
+        help="directory in which to write bench.json and bench.md",
+    )
     parser.add_argument(
         "--data-dir",
         type=Path,
@@ -251,7 +261,7 @@ def _endpoint(text: str) -> Endpoint:
 def _pid(text: str) -> tuple[str, int]:
     name, _, number = text.partition("=")
     if not name or not number.isdigit():
-        raise argparse.ArgumentTypeError(f"{text!r} is not NAME=PID")
+        raise argparse.ArgumentTypeError(f"{text!r} is invalid. Use the format NAME=PID.")
     return name, int(number)
 
 
@@ -277,13 +287,17 @@ def _tolerance(text: str) -> float:
     except ValueError as error:
         raise argparse.ArgumentTypeError(f"{text!r} is not a number") from error
     if not 0 <= tolerance <= 1:
-        raise argparse.ArgumentTypeError(f"{text!r} is not between 0 and 1")
+        raise argparse.ArgumentTypeError(
+            f"invalid tolerance {text!r}: the value must be between 0 and 1"
+        )
     return tolerance
 
 
 def _rounds(text: str) -> int:
     if not text.isdigit() or not 1 <= int(text) <= ROUNDS_MAX:
-        raise argparse.ArgumentTypeError(f"{text!r} is not between 1 and {ROUNDS_MAX}")
+        raise argparse.ArgumentTypeError(
+            f"invalid number of rounds {text!r}: the value must be between 1 and {ROUNDS_MAX}"
+        )
     return int(text)
 
 
@@ -294,5 +308,7 @@ def parse_seconds(text: str) -> float:
     except ValueError as error:
         raise argparse.ArgumentTypeError(f"{text!r} is not a number") from error
     if not 0 < seconds <= SECONDS_MAX:
-        raise argparse.ArgumentTypeError(f"{text!r} is not between 0 and {SECONDS_MAX}")
+        raise argparse.ArgumentTypeError(
+            f"invalid duration {text!r}: the value must be between 0 and {SECONDS_MAX} seconds"
+        )
     return seconds

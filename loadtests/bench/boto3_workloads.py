@@ -91,14 +91,19 @@ class Boto3Requests:
         if number % VERIFY_EVERY == 0:
             check_content(store.name, key, data, distinct_body(key, self.size_bytes))
         elif len(data) != self.size_bytes:
-            raise LoadError(f"{store.name}: {key} has {len(data)} bytes")
+            raise LoadError(
+                f"{store.name}: GET of {key} returned {len(data)} bytes, expected {self.size_bytes}"
+            )
         return len(data)
 
     def _head(self, s3: S3Client, store: Store, number: int) -> int:
         key = object_key(self._read_prefix, number % READ_POOL_COUNT)
         head = s3.head_object(Bucket=store.bucket, Key=key)
         if head["ContentLength"] != self.size_bytes:
-            raise LoadError(f"{store.name}: {key} has {head['ContentLength']} bytes")
+            raise LoadError(
+                f"{store.name}: HEAD of {key} reported {head['ContentLength']} bytes, expected "
+                f"{self.size_bytes}"
+            )
         return 0
 
     def _delete(self, s3: S3Client, store: Store, prefix: str, number: int) -> int:

@@ -72,7 +72,7 @@ def _run(options: argparse.Namespace) -> int:
     try:
         report = _bench(options, shlex.join(sys.argv[1:]), say)
     except (EndpointError, LoadError) as error:
-        say(f"{error}\nNothing was written.")
+        say(f"{error}\nNo report was written.")
         return ExitCode.UNJUDGED
     console = Console()
     if not console.is_terminal:
@@ -245,7 +245,12 @@ def _parser() -> argparse.ArgumentParser:
         help="measure only this part. Can be repeated (default: all parts)",
     )
     _add_throughput_arguments(parser)
-    parser.add_argument("--report", type=Path, metavar="DIR", help="write index.html, cluster.json")
+    parser.add_argument(
+        "--report",
+        type=Path,
+        metavar="DIR",
+        help="directory in which to write index.html and cluster.json",
+    )
     parser.add_argument(
         "--data-dir", type=Path, metavar="DIR", help="directory for the data of the nodes"
     )

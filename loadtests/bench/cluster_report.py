@@ -35,12 +35,12 @@ DEATH_METHOD = (
 LOSS_METHOD = (
     "All processes of a voter are suspended and its data is deleted. Like a machine that has "
     "disappeared, the node neither responds nor refuses connections. The failure counts as "
-    "detected when rucket cluster list-nodes reports it. Then either an empty node with the same "
-    "name replaces the lost node, or the cluster continues without it. Repair is complete when "
-    "no node has reported missing data for five seconds, which are not counted. Half of the "
-    "bytes are in 1 MiB objects, which are erasure-coded with four or more nodes. The rest are "
-    "in 256 KiB objects with three replicas. Users send requests for 1 KiB and 64 KiB objects "
-    "throughout."
+    "detected when `rucket cluster list-nodes` reports it. Then either an empty node with the "
+    "same name replaces the lost node, or the cluster continues without it. Repair is complete "
+    "when no node has reported missing data for five seconds, which are not counted. Half of "
+    "the bytes are in 1 MiB objects, which are erasure-coded with four or more nodes. The rest "
+    "are in 256 KiB objects with three replicas. Users send requests for 1 KiB and 64 KiB "
+    "objects throughout."
 )
 THROUGHPUT_METHOD = (
     "The connections are spread over all nodes of a store. Every store syncs its writes, and "
@@ -96,7 +96,7 @@ def to_page(report: ClusterReport) -> Report:
         *((f"{part}, s", round(taken_s)) for part, taken_s in report.seconds.items()),
     )
     return Report(
-        title="A cluster",
+        title="Cluster benchmark",
         verdict=_verdict(report),
         about=Facts(facts),
         sections=tuple(_sections(report)),
@@ -134,7 +134,7 @@ def _verdict(report: ClusterReport) -> Verdict:
         ),
     ]
     if missed:
-        return Verdict(False, f"Missed: {'; '.join(missed)}.")  # noqa: FBT003 -- that is the verdict
+        return Verdict(False, f"Targets missed: {'; '.join(missed)}.")  # noqa: FBT003 -- that is the verdict
     return Verdict(
         True,  # noqa: FBT003 -- that is the verdict
         f"No write waits longer than {WAIT_S_MAX:g} s when a node fails, and the p99 latency "
@@ -149,7 +149,7 @@ def death_table(report: ClusterReport) -> Table:
         (
             "killed node",
             "kills",
-            "longest write s: p50",
+            "slowest write (s): p50",
             "p99",
             "failed attempts",
             "failed requests",
@@ -181,7 +181,7 @@ def loss_table(report: ClusterReport) -> Table:
             "time to detection (s)",
             "time to full repair (s)",
             "MB",
-            "MB a second",
+            "MB/s",
         ),
         tuple(
             (

@@ -93,7 +93,9 @@ class ClusterUsers:
         """
         while any(user.newest_s.get(method, 0.0) < since_s for user in self._users):
             if self._errors:
-                raise LoadError(f"a user has failed: {self._errors[0]!r}") from self._errors[0]
+                raise LoadError(
+                    f"a benchmark client failed: {self._errors[0]!r}"
+                ) from self._errors[0]
             time.sleep(0.02)
 
     def between(self, start_s: float, end_s: float, method: str | None = None) -> list[Request]:
@@ -177,7 +179,7 @@ class _User:
             self.node += 1
             time.sleep(pause_s)
             pause_s = min(2 * pause_s, LONGEST_PAUSE_S)
-        raise AssertionError("an infinite counter ended")
+        raise AssertionError("unreachable code: the retry loop ended without returning")
 
     def _send_request(self, method: str, path: str, body: Body | None = None) -> bytes:
         """Send a single request.

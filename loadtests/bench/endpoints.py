@@ -54,7 +54,9 @@ def parse_endpoint(text: str) -> Endpoint:
     name, equals, rest = text.partition("=")
     parts = rest.split(",")
     if not (name and equals) or len(parts) != 3 or not all(parts):
-        raise EndpointError(f"{text!r} is not NAME=URL,ACCESS_KEY,SECRET_KEY")
+        raise EndpointError(
+            f"invalid endpoint {text!r}. Use the format NAME=URL,ACCESS_KEY,SECRET_KEY."
+        )
     url, access_key, secret_key = parts
     split = urlsplit(url)
     if split.scheme != "http" or split.hostname is None or split.path not in ("", "/"):
@@ -74,7 +76,9 @@ def require_loopback(endpoint: Endpoint) -> None:
     try:
         found = socket.getaddrinfo(endpoint.host, endpoint.port, type=socket.SOCK_STREAM)
     except OSError as error:
-        raise EndpointError(f"{endpoint.name}: no address for {endpoint.host}: {error}") from error
+        raise EndpointError(
+            f"{endpoint.name}: cannot resolve host {endpoint.host}: {error}"
+        ) from error
     addresses = {str(entry[4][0]) for entry in found}
     outside = [one for one in sorted(addresses) if not ipaddress.ip_address(one).is_loopback]
     if outside:

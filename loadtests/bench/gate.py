@@ -111,7 +111,7 @@ def to_lines(verdicts: Sequence[Verdict]) -> list[str]:
         if change is None:
             remark = "not in the baseline"
         elif verdict.is_exceeded:
-            remark = f"{change:+.0%}: MORE THAN TOLERATED (+{verdict.tolerance:.0%})"
+            remark = f"{change:+.0%}: EXCEEDS THE TOLERANCE (+{verdict.tolerance:.0%})"
         elif verdict.may_be_lowered:
             remark = f"{change:+.0%}: the baseline should be lowered"
         else:

@@ -78,7 +78,7 @@ def _run(options: argparse.Namespace) -> int:
         counts = sorted(set(options.nodes))
         clusters = at_one_speed([measure_cluster(count, options, say) for count in counts])
     except (EndpointError, LoadError) as error:
-        say(f"{error}\nNothing was written.")
+        say(f"{error}\nNo report was written.")
         return ExitCode.UNJUDGED
     report = GrowthReport(
         command=f"python -m loadtests.bench.growth {shlex.join(sys.argv[1:])}".rstrip(),
@@ -179,7 +179,7 @@ def _measure(
         try:
             return _measure_once(members, store, workload, seconds)
         except LoadError as error:
-            report(f"{error}; once more")
+            report(f"{error}; retrying the measurement")
     return _measure_once(members, store, workload, seconds)
 
 
@@ -305,7 +305,12 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--seconds", type=positive, default=5, help="duration of each workload (%(default)s)"
     )
-    parser.add_argument("--report", type=Path, metavar="DIR", help="write index.html, growth.json")
+    parser.add_argument(
+        "--report",
+        type=Path,
+        metavar="DIR",
+        help="directory in which to write index.html and growth.json",
+    )
     parser.add_argument(
         "--data-dir", type=Path, metavar="DIR", help="directory for the data of the nodes"
     )

@@ -33,11 +33,11 @@ METHOD = (
     "during each measurement, and rates and CPU times are scaled to its fastest run."
 )
 MODEL = (
-    "In a cluster of n nodes, a request costs every node each + (divided + away · (1 - 3/n)) / "
-    "n. The leader additionally spends follower · (n - 1). A batch of commands has a cost of the "
-    "same form, which its PUTs share. Forecasts assume the batch size that was measured with many "
-    "connections. The constants are fitted to the multi-node clusters above. A node process "
-    "uses at most one core, and gateways use all cores."
+    "In a cluster of n nodes, the cost of a request on every node is: each + (divided + away · "
+    "(1 - 3/n)) / n. The leader additionally spends follower · (n - 1). A batch of commands has "
+    "a cost of the same form, which its PUTs share. Forecasts assume the batch size that was "
+    "measured with many connections. The constants are fitted to the multi-node clusters above. "
+    "A node process uses at most one core, and gateways use all cores."
 )
 
 
@@ -179,10 +179,10 @@ def measured_table(report: GrowthReport) -> Table:
             "p50 ms",
             "p99 ms",
             "CPU µs: leader",
-            "another node",
+            "follower",
             "all",
             "% of CPU limit: leader",
-            "another node",
+            "follower",
         ),
         tuple(rows),
     )
@@ -226,7 +226,7 @@ def idle_table(report: GrowthReport) -> Table:
     """Build the table of CPU usage on idle nodes."""
     return Table(
         "idle CPU usage",
-        ("nodes", "% of a core: leader", "another node"),
+        ("nodes", "% of a core: leader", "follower"),
         tuple(
             (
                 one.node_count,
@@ -328,7 +328,7 @@ def _charts(report: GrowthReport) -> list[Chart]:
                     tuple(each[kind][role].cpu_s * US for each in costs),
                 )
                 for kind, name in enumerate(names)
-                for role, who in enumerate(("leader", "another node"))
+                for role, who in enumerate(("leader", "follower"))
             ),
         )
     )

@@ -61,7 +61,9 @@ class ListPages:
                 response = yield requests[number % len(requests)]
                 found = response.body.count(shown)
                 if found != expected:
-                    raise LoadError(f"{store.name}: a page has {found} rows, not {expected}")
+                    raise LoadError(
+                        f"{store.name}: a listing page has {found} entries, expected {expected}"
+                    )
 
         return Staged(
             run=lambda seconds: run_scripts(

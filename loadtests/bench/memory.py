@@ -56,8 +56,8 @@ class Memory:
             f"{'empty':<28}{self.empty / MIB:8.1f} MiB",
             f"{f'{self.object_count:,} objects, idle':<28}{self.filled / MIB:8.1f} MiB",
             f"{f'{self.connection_count:,} idle connections':<28}{with_connections:8.1f} MiB",
-            f"{'each of them':<28}{self.per_connection / 1024:8.1f} KiB",
-            f"{'after them':<28}{self.after_connections / MIB:8.1f} MiB",
+            f"{'per connection':<28}{self.per_connection / 1024:8.1f} KiB",
+            f"{'after closing connections':<28}{self.after_connections / MIB:8.1f} MiB",
         ]
 
 
@@ -78,7 +78,7 @@ def measure_memory(
     store.open()
     wait_idle(processes)
     empty = processes.pss_bytes()
-    say(f"putting {object_count:,} objects")
+    say(f"uploading {object_count:,} objects")
     put_listed(store, object_count)
     say("waiting until the server is idle")
     wait_idle(processes)

@@ -59,7 +59,7 @@ class _Node:
             check=False,
         )
         if done.returncode:
-            raise EndpointError(f"garage {' '.join(words[:2])} failed: {done.stderr.strip()}")
+            raise EndpointError(f"`garage {' '.join(words[:2])}` failed: {done.stderr.strip()}")
         return done.stdout.strip()
 
     def accepts(self, *words: str) -> bool:

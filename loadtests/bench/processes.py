@@ -120,8 +120,12 @@ def _wait_ready(process: subprocess.Popen[bytes], port: int, log: Path) -> None:
             return
         time.sleep(0.05)
     lines = log.read_text(errors="replace").splitlines()[-LOG_TAIL_LINES:]
-    state = "was not ready in time" if process.poll() is None else f"ended: {process.returncode}"
-    raise EndpointError("\n".join([f"rucket serve {state}. Its log ends with:", *lines]))
+    state = (
+        "was not ready in time"
+        if process.poll() is None
+        else f"exited with code {process.returncode}"
+    )
+    raise EndpointError("\n".join([f"`rucket serve` {state}. Its log ends with:", *lines]))
 
 
 def _is_ready(port: int) -> bool:

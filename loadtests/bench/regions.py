@@ -61,7 +61,7 @@ def _run(options: argparse.Namespace) -> int:
     try:
         report = _bench(options, shlex.join(sys.argv[1:]), say)
     except (EndpointError, LoadError) as error:
-        say(f"{error}\nNothing was written.")
+        say(f"{error}\nNo report was written.")
         return ExitCode.UNJUDGED
     console = Console()
     if not console.is_terminal:
@@ -136,7 +136,9 @@ def _rates(text: str) -> tuple[int, ...]:
 def _object_count(text: str) -> int:
     number = positive(text)
     if number > AWAY_OBJECTS_MAX:
-        raise argparse.ArgumentTypeError(f"at most {AWAY_OBJECTS_MAX:,}")
+        raise argparse.ArgumentTypeError(
+            f"the number of objects must not exceed {AWAY_OBJECTS_MAX:,}"
+        )
     return number
 
 
@@ -148,7 +150,7 @@ def _parser() -> argparse.ArgumentParser:
         type=_rates,
         default=(100, 1000),
         metavar="N,…",
-        help="writes per second (100,1000)",
+        help=("comma-separated write rates to test, in writes per second (default: 100,1000)"),
     )
     parser.add_argument(
         "--seconds",
@@ -185,8 +187,15 @@ def _parser() -> argparse.ArgumentParser:
         metavar="SECONDS",
         help="time after which a missing object counts as lost (%(default)s)",
     )
-    parser.add_argument("--minio", type=Path, metavar="FILE", help="a MinIO server to compare with")
-    parser.add_argument("--mc", type=Path, metavar="FILE", help="MinIO's client, mc")
+    parser.add_argument(
+        "--minio", type=Path, metavar="FILE", help="MinIO executable to start and compare with"
+    )
+    parser.add_argument(
+        "--mc",
+        type=Path,
+        metavar="FILE",
+        help="path of MinIO's `mc` client, which is required with --minio",
+    )
     parser.add_argument("--report", type=Path, metavar="DIR", default=DEFAULT_REPORT)
     parser.add_argument(
         "--data-dir", type=Path, metavar="DIR", help="directory for the data of the regions"

@@ -105,7 +105,9 @@ class Writers:
             LoadError: A client's requests failed in every region.
         """
         if self._errors:
-            raise LoadError(f"a client has failed: {self._errors[0]}") from self._errors[0]
+            raise LoadError(
+                f"a benchmark client failed to write: {self._errors[0]}"
+            ) from self._errors[0]
 
     def _run(self, client: int) -> None:
         unanswered: list[int] = []
@@ -203,7 +205,9 @@ class Readers:
         deadline_s = time.monotonic() + timeout_s
         while len(self.arrived_s) < len(self.wanted) and time.monotonic() < deadline_s:
             if self._errors:
-                raise LoadError(f"a reader has failed: {self._errors[0]}") from self._errors[0]
+                raise LoadError(
+                    f"a benchmark client failed to read: {self._errors[0]}"
+                ) from self._errors[0]
             time.sleep(CHECK_PAUSE_S)
 
     def _run(self) -> None:

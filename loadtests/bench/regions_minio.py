@@ -58,7 +58,7 @@ class MinioServer:
     @property
     def pid(self) -> int:
         """The ID of the server's only process."""
-        assert self._process is not None, "the server has been started"
+        assert self._process is not None, "the server must be started first"
         return self._process.pid
 
     def start(self) -> None:
@@ -96,13 +96,19 @@ class MinioServer:
                 )
         except OSError as error:
             raise EndpointError(f"cannot run --minio {self._program}: {error}") from error
-        wait_until(self._is_ready, timeout_s=READY_TIMEOUT_S, what=f"{self.endpoint.name}; {log}")
+        wait_until(
+            self._is_ready,
+            timeout_s=READY_TIMEOUT_S,
+            what=f"{self.endpoint.name} to become ready (see {log})",
+        )
 
     def _is_ready(self) -> bool:
-        assert self._process is not None, "the server has been started"
+        assert self._process is not None, "the server must be started first"
         if self._process.poll() is not None:
             text = (self._folder / "server.log").read_text(errors="replace")[-1000:]
-            raise EndpointError(f"{self.endpoint.name} ended: {self._process.returncode}\n{text}")
+            raise EndpointError(
+                f"{self.endpoint.name} exited with code {self._process.returncode}\n{text}"
+            )
         url = f"{self.endpoint.url}/minio/health/cluster"
         try:
             return httpx.get(url, timeout=PROBE_TIMEOUT_S, trust_env=False).is_success

@@ -152,10 +152,10 @@ def catch_up_table(report: RegionsReport) -> Table:
         "catch-up after a region outage",
         (
             "regions",
-            "KiB each",
+            "object size (KiB)",
             "objects",
             "write time (s)",
-            "ready after s",
+            "time to ready (s)",
             "catch-up time (s)",
             "objects per second",
             "MB per second",

@@ -30,7 +30,7 @@ COLUMNS = (
     "PSS MiB",
     "target ÷ this",
 )
-LIMIT_COLUMNS = ("workload", "limit", "per s", "limit per s", "ratio", "wanted")
+LIMIT_COLUMNS = ("workload", "limit", "per s", "limit per s", "ratio", "goal")
 NOT_ON_TERMINAL = {"rounds min..max", "client CPU µs"}
 
 
@@ -118,14 +118,17 @@ def _limit_row(limit: LimitSummary) -> tuple[str, ...]:
 def _client_limit_lines(report: Report) -> list[str]:
     if not report.client_limits:
         return []
-    lines = ["Workloads in which the client reaches at least half of its own limit:", ""]
+    lines = [
+        "Workloads that may be limited by the client's CPU (at least half of its maximum rate):",
+        "",
+    ]
     for one in report.client_limits:
-        ratios = ", ".join(f"{most:.1f} to {peer}" for peer, most in one.ratios_max.items())
+        ratios = ", ".join(f"{most:.1f} over {peer}" for peer, most in one.ratios_max.items())
         lines.append(
             f"- {one.workload}: the client uses {_number(one.client_cpu_us)} µs of CPU time per "
             f"request, which allows at most {_number(one.per_second_max)} requests per second. "
             f"The target reaches {one.reached:.0%} of that rate."
-            + (f" No ratio can exceed {ratios}." if ratios else "")
+            + (f" The highest possible speedup is {ratios}." if ratios else "")
             + (
                 f" The client spends this time in {'; '.join(one.functions)}."
                 if one.functions

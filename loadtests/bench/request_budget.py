@@ -267,7 +267,9 @@ def _parser() -> argparse.ArgumentParser:
         metavar="FILE",
         help="MinIO executable whose system calls are counted for comparison",
     )
-    parser.add_argument("--report", type=Path, metavar="DIR", help="write budget.json")
+    parser.add_argument(
+        "--report", type=Path, metavar="DIR", help="directory in which to write budget.json"
+    )
     parser.add_argument(
         "--write", type=Path, metavar="FILE", help="save the measurements to FILE as a new budget"
     )

@@ -234,7 +234,9 @@ class DeleteObjects:
             found = len(list(islice(keys, 1000)))
             left = min(1000, self.object_count - len(deleted))
             if found != left:
-                raise LoadError(f"{store.name}: {found} keys left, not {left}")
+                raise LoadError(
+                    f"{store.name}: {found} keys remain after the deletions, expected {left}"
+                )
 
         return Staged(
             run=lambda seconds: run_scripts(store.endpoint, _each(script), seconds), verify=verify
@@ -375,7 +377,7 @@ def _upload(store: Store, key: str) -> Script:
     )
     completed = yield Request("UPLOAD", head, document, keep_body=True)
     if b"<ETag>" not in completed.body:
-        raise LoadError(f"{store.name}: upload not completed: {completed.body[:200]!r}")
+        raise LoadError(f"{store.name}: CompleteMultipartUpload failed: {completed.body[:200]!r}")
 
 
 def _read_requests(store: Store, method: str, prefix: str, pool: int, size: int) -> list[Request]:

@@ -72,5 +72,5 @@ def read_output(text: str) -> Rate:
     rate = re.search(r"Requests/sec:\s+([\d.]+)", text)
     p99 = re.search(r"99%\s+([\d.]+)(us|ms|s|m)\b", text)
     if rate is None or p99 is None or not float(rate[1]):
-        raise LoadError(f"wrk printed no rate: {text[-500:]}")
+        raise LoadError(f"cannot find the request rate in the output of wrk: {text[-500:]}")
     return Rate(float(rate[1]), float(p99[1]) * UNITS_MS[p99[2]])

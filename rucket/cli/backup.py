@@ -81,7 +81,9 @@ def backup(
     configure_logging("warning", pretty=True, process="backup")
     place = target or settings.backup.target
     if not place:
-        raise ConfigurationError("no target: pass a directory or s3://BUCKET, or set backup.target")
+        raise ConfigurationError(
+            "no backup target was specified: pass a directory or s3://BUCKET, or set backup.target"
+        )
     if (
         place == settings.backup.target
         or keep is not None

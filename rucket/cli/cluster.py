@@ -151,9 +151,9 @@ def list_nodes(
     placement = response.get("placement", {})
     for name, choice in sorted(placement.get("differing", {}).items()):
         typer.echo(
-            f"{name} is configured with the placement {choice}, but the cluster uses "
-            f"{placement['agreed'] or 'its previous placement'}. The change takes effect when all "
-            "nodes have the same values for cluster.copies and cluster.placement",
+            f"node {name} is configured with the placement {choice}, but the cluster uses "
+            f"{placement['agreed'] or 'its previous placement'}. The change takes effect when "
+            "all nodes have the same values for cluster.copies and cluster.placement",
             err=True,
         )
 
@@ -188,7 +188,7 @@ def add_node(
         )
     body = {"name": name, "address": address, "may_vote": may_vote, "dry_run": is_planned}
     response = connect(endpoint, config).request("POST", "nodes", body=body, prefix=CLUSTER_PREFIX)
-    _print_change(response, "is a node of the cluster", output)
+    _print_change(response, "has been added to the cluster", output)
 
 
 @app.command("remove-node", epilog=_REMOVE_EPILOG)
@@ -227,8 +227,8 @@ def remove_node(
     )
     if not (is_lost or response.get("is_there", True)):
         typer.echo(
-            f"{name} is not responding, so its data cannot be copied. Start it, or use --force "
-            "if it is lost",
+            f"node {name} is not responding, so its data cannot be copied. Start it, or use "
+            "--force if it is lost",
             err=True,
         )
 
@@ -297,10 +297,10 @@ def finish_upgrade(
     response = connect(endpoint, config).request(method, "upgrade", prefix=CLUSTER_PREFIX)
     end_with_json(response, output)
     if response["is_finished"]:
-        typer.echo(f"the upgrade is finished; cluster version {response['cluster_version']}")
+        typer.echo(f"the upgrade is finalized; cluster version {response['cluster_version']}")
     else:
         typer.echo(
-            f"the upgrade isn't finished: {response['hindrance'] or 'it can be finished now'}"
+            f"the upgrade isn't finalized: {response['hindrance'] or 'you can finalize it now'}"
         )
 
 
@@ -408,8 +408,8 @@ def recover(
     if leaving.has_only_share:
         typer.echo(
             "This node has only its share of the objects. To recover the remaining objects, run "
-            "rucket cluster keep-blobs on the other surviving nodes, and then start all nodes as "
-            "a cluster."
+            "`rucket cluster keep-blobs` on the other surviving nodes, and then start all nodes "
+            "as a cluster."
         )
 
 
@@ -470,7 +470,7 @@ def _print_change(response: dict[str, Any], done: str, output: Format) -> None:
     if response["is_planned"]:
         typer.echo(f"nothing was changed; {share} would move")
     else:
-        typer.echo(f"{response['name']} {done}; {share} moves")
+        typer.echo(f"{response['name']} {done}; {share} will move")
 
 
 def _clock(member: dict[str, Any]) -> str:

@@ -69,8 +69,10 @@ def status(
     joined = (
         "yes"
         if response["is_joined"]
-        else f"{region} hasn't joined because it already has objects. Merge them with rucket geo "
-        "join."
+        else (
+            f"{region} hasn't joined because it already has objects. Merge them with `rucket geo "
+            "join`."
+        )
     )
     fields = {
         "region": region,
@@ -119,7 +121,7 @@ def join(
     if response["is_planned"]:
         typer.echo("nothing was changed: pass --yes to proceed")
         raise typer.Exit(1)
-    typer.echo("joined; see rucket geo status")
+    typer.echo("this region has joined. Run `rucket geo status` to follow the replication")
 
 
 @app.command()

@@ -28,7 +28,7 @@ from rucket.runtime.system import SystemClock, SystemRandom
 
 app = command_group("import", "Import users, policies and bucket settings from MinIO.")
 
-_EPILOG: Final = """The command needs the root user's credentials, as rucket admin does. It never
+_EPILOG: Final = """The command needs the root user's credentials, like `rucket admin`. It never
 replaces or deletes anything, so you can run it again. The exit code is 1 if an item has the status
 conflict or failed.
 

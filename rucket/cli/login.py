@@ -169,7 +169,8 @@ def _current_credentials(cache: LoginCache, profile: str) -> TemporaryCredential
 
     Never prompts the user, because SDKs hide the output of a credential process.
     """
-    advice = "Run rucket login" + ("" if profile == "default" else f" --profile {profile}")
+    option = "" if profile == "default" else f" --profile {profile}"
+    advice = f"Run `rucket login{option}`"
     clock = SystemClock()
     with cache.locked():
         saved = cache.read()

@@ -82,7 +82,7 @@ class LoginCache:
         if status.st_uid != os.getuid() or stat.S_IMODE(status.st_mode) & 0o077:
             raise OperatingError(
                 f"{self._directory} holds credentials, so it must belong to you and be "
-                f"inaccessible to other users. Run chmod 700 {self._directory}"
+                f"inaccessible to other users. Run `chmod 700 {self._directory}`"
             )
         with open(f"{self.path}.lock", "wb", opener=_open_privately) as lock:
             deadline_s = time.perf_counter() + _LOCK_TIMEOUT_S

@@ -86,7 +86,9 @@ class LoginFlow:
                 interval_s += _POLL_INTERVAL_S
             elif response.get("error") != "authorization_pending":
                 return _tokens(response, "")
-        raise IssuerError("the code expired before it was confirmed. Run rucket login again")
+        raise IssuerError(
+            "the sign-in code expired before it was confirmed. Run `rucket login` again"
+        )
 
     def refresh(self, refresh_token: str) -> IssuerTokens:
         """Gets a new ID token without user interaction."""

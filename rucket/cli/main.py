@@ -49,7 +49,7 @@ _HELP: Final = """Rucket, an S3-compatible object store.
 
 Start a server with `rucket serve` and connect with any S3 client. Use `rucket admin` to create
 users, and `rucket verify` and `rucket inspect` to examine the data on disk. For help on a command,
-run rucket COMMAND --help.
+run `rucket COMMAND --help`.
 """
 
 _EPILOG: Final = """Examples:
@@ -138,7 +138,8 @@ def without_minio_program(arguments: list[str]) -> list[str]:
         return rest
     if "server" not in rest:
         raise ConfigurationError(
-            "Rucket supports only one of MinIO's commands, `minio server`. See rucket server --help"
+            "Rucket supports only one of MinIO's commands, `minio server`. See `rucket server "
+            "--help`"
         )
     rest.remove("server")
     return ["server", *rest]

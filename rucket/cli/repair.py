@@ -69,8 +69,8 @@ def _print(acceptance: AcceptResult) -> None:
         first = acceptance.position + 1
         typer.echo(
             f"LOST records {first} to {acceptance.given_up_last}: these acknowledged writes are "
-            "not in the index, and damage to the log prevents replaying them. Run rucket inspect "
-            "log to see which records are still readable"
+            "not in the index, and damage to the log prevents replaying them. Run `rucket "
+            "inspect log` to see which records are still readable"
         )
     typer.echo(f"{acceptance.segment_count} segments will be moved to wal-replaced/")
     typer.echo(f"the new log begins with record {acceptance.next_sequence_number}")

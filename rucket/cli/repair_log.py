@@ -78,7 +78,7 @@ def _print(repair: LogRepair, salvage: Salvage) -> None:
     if repair.applied is None:
         typer.echo(f"index     unreadable: {repair.index_problem}")
         typer.echo(
-            "          after the repair, run rucket verify to learn how to rebuild the index"
+            "          after the repair, run `rucket verify` to learn how to rebuild the index"
         )
     else:
         typer.echo(f"index     has applied records up to {repair.applied}")
@@ -93,7 +93,9 @@ def _print(repair: LogRepair, salvage: Salvage) -> None:
         typer.echo(f"LOST      record {_described(entry)}")
     if len(repair.given_up) > _GIVEN_UP_SHOWN_MAX:
         more = len(repair.given_up) - _GIVEN_UP_SHOWN_MAX
-        typer.echo(f"LOST      {more} more, up to record {repair.given_up[-1].sequence_number}")
+        typer.echo(
+            f"LOST      {more} more records, up to record {repair.given_up[-1].sequence_number}"
+        )
     if not salvage.lost and not repair.given_up and repair.applied is not None:
         typer.echo("          the index already contains every record that the repair discards")
 

@@ -155,7 +155,9 @@ def start_or_check(settings: Settings, *, check: bool) -> None:
     if check:
         configure_logging("warning", pretty=True, process="check")
         is_running = check_start(settings)
-        where = f"a server {'runs' if is_running else 'can start'} on {settings.storage.data_dir}"
+        where = (
+            f"a server {'is running' if is_running else 'can start'} on {settings.storage.data_dir}"
+        )
         typer.echo(f"the settings are valid; {where}")
         return
     raise typer.Exit(run_server(settings, lambda: _handshake(settings)))

@@ -176,7 +176,7 @@ def _read_zip(path: Path) -> dict[str, bytes]:
 
 def _check_entry(path: Path, entry: zipfile.ZipInfo, *, is_repeated: bool) -> None:
     if is_repeated:
-        raise ArchiveError(path, f"it contains {entry.filename!r} twice")
+        raise ArchiveError(path, f"the archive contains {entry.filename!r} twice")
     is_supported = entry.compress_type in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED)
     if entry.flag_bits & _ENCRYPTED_FLAG or not is_supported:
         raise ArchiveError(
@@ -198,7 +198,7 @@ def _iam_export(path: Path, files: dict[str, bytes]) -> IamExport:
         name = f"{_IAM_DIRECTORY}/{name}.json"
         content = files.pop(name, default)
         if content is None:
-            raise ArchiveError(path, f"{name} is missing")
+            raise ArchiveError(path, f"{name} is missing from the archive")
         return _decode(path, name, content, kind)
 
     return IamExport(

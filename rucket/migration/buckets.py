@@ -122,8 +122,8 @@ class BucketImport:
             if target not in self._targets:
                 raise NotImportedError(
                     Status.FAILED,
-                    f"The server has no target {target}. Add it to [notifications] in the "
-                    "server's settings, and run the import again.",
+                    f"The server has no notification target {target}. Add it to [notifications] "
+                    "in the server's settings, and run the import again.",
                 )
         if setting == "encryption" and self._destination.is_dry_run:
             item.notes.append("A dry run cannot check whether the server has the encryption key.")
@@ -131,7 +131,7 @@ class BucketImport:
 
     def _import_quota(self, item: Item, quota: Quota) -> None:
         if quota.rate or quota.requests:
-            item.notes.append("Rucket has no limits on the bandwidth or requests of a bucket.")
+            item.notes.append("Rucket does not support per-bucket bandwidth or request limits.")
         limit = quota.size or quota.quota
         if not limit or quota.quotatype not in ("", "hard"):
             raise NotImportedError(Status.SKIPPED, "Only hard size quotas are imported.")

@@ -83,7 +83,7 @@ class Report:
             item.notes.append(str(error))
         except RefusedError as error:
             item.status = Status.FAILED
-            item.notes.append(f"The server refused it: {error}")
+            item.notes.append(f"The server refused this item: {error}")
         except S3Error as error:
             item.status = Status.FAILED
             item.notes.append(f"Rucket does not accept this item: {error}")

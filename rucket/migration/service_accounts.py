@@ -35,7 +35,9 @@ def check_importable(key_id: str, account: ServiceAccount, now_ms: int) -> None:
         )
     expiration = _expiration_of(account)
     if expiration is not None and expiration.timestamp() * 1000 <= now_ms:
-        raise NotImportedError(Status.SKIPPED, f"It expired at {expiration.isoformat()}.")
+        raise NotImportedError(
+            Status.SKIPPED, f"The service account expired at {expiration.isoformat()}."
+        )
 
 
 def import_service_account(

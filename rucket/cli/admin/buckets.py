@@ -44,11 +44,11 @@ def list_buckets(
     end_with_json({"buckets": buckets}, output)
     columns: dict[str, Column] = {
         "BUCKET": "name",
-        "OWNER": lambda each: each["owner"] or f"(gone: {each['owner_id'][:16]})",
+        "OWNER": lambda each: each["owner"] or f"(deleted: {each['owner_id'][:16]})",
         "OBJECTS": "object_count",
         "BYTES": "size_bytes",
         "OLD VERSIONS": "noncurrent_count",
-        "BYTES OF THESE": "noncurrent_size_bytes",
+        "OLD VERSION BYTES": "noncurrent_size_bytes",
     }
     print_table(buckets, columns)
 
@@ -62,7 +62,7 @@ def give(
 ) -> None:
     """Transfer a bucket and all its objects to another user. This revokes all ACL grants."""
     connect(endpoint, config).request("PUT", "buckets", name, "owner", body={"user": user})
-    typer.echo(f"{name} belongs to {user}")
+    typer.echo(f"bucket {name} now belongs to {user}")
 
 
 @replication.command("status")
@@ -88,7 +88,7 @@ def status(
         columns = {
             "KEY": "key",
             "VERSION": "version_id",
-            "BUCKET THERE": "bucket",
+            "TARGET BUCKET": "bucket",
             "SINCE": lambda failure: moment(failure["failed_ms"]),
             "REASON": "reason",
         }
@@ -116,5 +116,7 @@ def retry(
     end_with_json(response, output)
     targets = ", ".join(target or "this server" for target in response["targets"])
     typer.echo(
-        f"retry requested for: {targets}" if targets else f"{bucket} has no replication rules"
+        f"retry requested for: {targets}"
+        if targets
+        else f"bucket {bucket} has no replication rules"
     )

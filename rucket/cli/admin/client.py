@@ -177,8 +177,8 @@ class AdminClient:
                     "--endpoint instead"
                 ) from error
             raise OperatingError(
-                f"no response from {url}: {reason}. Check that a server is running there (rucket "
-                "serve), or choose another server with -e"
+                f"no response from {url}: {reason}. Check that a server is running there "
+                "(`rucket serve`), or choose another server with -e"
                 + (f". {self._note}" if self._note else "")
             ) from error
 
@@ -243,8 +243,8 @@ def _refused(refusal: HTTPError, note: str) -> OperatingError:
     hint = ""
     if refusal.code == HTTPStatus.FORBIDDEN:
         hint = (
-            ". This command requires the root user's key, or a key with the admin action: set "
-            "RUCKET_ACCESS_KEY and RUCKET_SECRET_KEY"
+            ". This command requires the root user's key, or a key whose policy allows this "
+            "admin action: set RUCKET_ACCESS_KEY and RUCKET_SECRET_KEY"
         )
     # Plain HTTP sent to a TLS port is answered with 400.
     if note and refusal.code in {HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN}:

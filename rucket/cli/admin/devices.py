@@ -103,11 +103,11 @@ def forget(
         print_json({"device": number, "is_forgotten": yes, "lost": lost})
     else:
         what = f"{len(lost)} objects are lost" if not others_have_copies else "nothing is lost"
-        reason = "; other nodes have copies of the device's data" if others_have_copies else ""
-        typer.echo(f"with device {number}, {what}{reason}")
+        reason = "; other nodes have replicas of the device's data" if others_have_copies else ""
+        typer.echo(f"without device {number}, {what}{reason}")
         typer.echo(
-            "the device is forgotten: remove it from storage.devices, or mount another disk in "
-            "its place"
+            "the device has been marked as permanently lost: remove it from "
+            "storage.devices, or mount another disk in its place"
             if yes
             else "nothing was changed: pass --yes to forget the device"
         )

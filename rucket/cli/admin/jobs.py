@@ -80,7 +80,7 @@ def resume(
 def start(name: NameArgument, endpoint: EndpointOption = None, config: ConfigOption = None) -> None:
     """Run a job now instead of waiting for its next scheduled run."""
     connect(endpoint, config).request("POST", "jobs", name, "start")
-    typer.echo(f"{name} will start within seconds")
+    typer.echo(f"job {name} will start within seconds")
 
 
 def _switch(
@@ -89,7 +89,7 @@ def _switch(
     body = {"paused": is_paused}
     response = connect(endpoint, config).request("POST", "jobs", name, body=body)
     end_with_json(response, output)
-    typer.echo(f"{name} is paused" if is_paused else f"{name} is resumed")
+    typer.echo(f"job {name} is paused" if is_paused else f"job {name} has resumed")
 
 
 def _print(response: dict[str, Any], output: Format) -> None:

@@ -80,7 +80,9 @@ def problems(
         elif not response["problems"] and response["state"] == "healthy":
             typer.echo("No problems were found.")
         elif not response["problems"]:
-            typer.echo(f"The state is {response['state']}. Run rucket admin status for the reason.")
+            typer.echo(
+                f"The state is {response['state']}. Run `rucket admin status` to see the reason."
+            )
     raise typer.Exit(int(response["state"] != "healthy" or bool(response["unchecked_nodes"])))
 
 

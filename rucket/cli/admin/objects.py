@@ -125,7 +125,9 @@ def share(
     """Print a link with which anyone can download an object."""
     bucket, _, key = place.partition("/")
     if not key:
-        raise ConfigurationError(f"{place} has no key. Specify the object as BUCKET/KEY")
+        raise ConfigurationError(
+            f"{place} does not include an object key. Specify the object as BUCKET/KEY"
+        )
     query = {"x-rucket-share": "", "expires": str(expires), **given(versionId=version_id)}
     link = connect(endpoint, config).request("POST", bucket, key, prefix="", query=query)
     end_with_json(link, output)
@@ -147,7 +149,9 @@ def _steps(
 ) -> Iterator[dict[str, Any]]:
     bucket, _, prefix = place.partition("/")
     if not bucket:
-        raise ConfigurationError(f"{place!r} has no bucket. Specify BUCKET or BUCKET/PREFIX")
+        raise ConfigurationError(
+            f"{place!r} does not include a bucket name. Specify BUCKET or BUCKET/PREFIX"
+        )
     method = "GET" if operation == "x-rucket-usage" else "POST"
     query = {operation: "", "prefix": prefix, "all-versions": str(all_versions).lower()}
     while True:

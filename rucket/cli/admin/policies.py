@@ -92,7 +92,9 @@ def simulate(
         try:
             body["policy"] = policy.read_text("utf-8-sig")
         except (OSError, UnicodeDecodeError) as error:
-            raise ConfigurationError(f"--policy {policy}: {error}") from error
+            raise ConfigurationError(
+                f"cannot read the file for --policy {policy}: {error}"
+            ) from error
     response = connect(endpoint, config).request("POST", "policy", "simulate", body=body)
     _print_decision(response, output)
     if exit_code and not response["allowed"]:

@@ -104,7 +104,7 @@ def list_keys(
 ) -> None:
     """List service keys."""
     if of_all and user:
-        raise typer.BadParameter("pass either --user or --all")
+        raise typer.BadParameter("pass either --user or --all, but not both")
     query = given(user=user, all="true" if of_all else None)
     found = pages(connect(endpoint, config), _PATH, query=query)
     keys = [key for page in found for key in page["service_keys"]]
@@ -154,7 +154,7 @@ def update_key(
 ) -> None:
     """Change a service key. Only administrators can change the secret."""
     if no_policy and policy:
-        raise typer.BadParameter("pass either --policy or --no-policy")
+        raise typer.BadParameter("pass either --policy or --no-policy, but not both")
     body = given(name=name, description=description) | _restrictions(policy, expires)
     body |= read_secret(secret_from_stdin) | ({"policy": None} if no_policy else {})
     if not body:
@@ -166,21 +166,23 @@ def update_key(
 def disable_key(key: _Key, endpoint: EndpointOption = None, config: ConfigOption = None) -> None:
     """Disable a service key and the sessions that it has started."""
     connect(endpoint, config).request("PATCH", _PATH, key, body={"disabled": True})
-    typer.echo(f"{key} is disabled. To undo this, run rucket admin service-key enable {key}")
+    typer.echo(
+        f"Service key {key} is disabled. To undo this, run `rucket admin service-key enable {key}`"
+    )
 
 
 @app.command("enable")
 def enable_key(key: _Key, endpoint: EndpointOption = None, config: ConfigOption = None) -> None:
     """Enable a disabled service key."""
     connect(endpoint, config).request("PATCH", _PATH, key, body={"disabled": False})
-    typer.echo(f"{key} is enabled.")
+    typer.echo(f"Service key {key} is enabled.")
 
 
 @app.command("delete")
 def delete_key(key: _Key, endpoint: EndpointOption = None, config: ConfigOption = None) -> None:
     """Delete a service key."""
     connect(endpoint, config).request("DELETE", _PATH, key)
-    typer.echo(f"{key} is deleted.")
+    typer.echo(f"Service key {key} was deleted.")
 
 
 def _restrictions(policy: Path | None, expires: str | None) -> dict[str, Any]:

@@ -123,7 +123,7 @@ def disable_user(
 ) -> None:
     """Disable the access keys of a user and of all IAM users in its account."""
     connect(endpoint, config).request("PATCH", "users", user, body={"disabled": True})
-    typer.echo(f"{user} is disabled. To undo this, run rucket admin user enable {user}")
+    typer.echo(f"user {user} is disabled. To undo this, run `rucket admin user enable {user}`")
 
 
 @app.command("enable")
@@ -132,7 +132,7 @@ def enable_user(
 ) -> None:
     """Re-enable the access keys of a disabled user."""
     connect(endpoint, config).request("PATCH", "users", user, body={"disabled": False})
-    typer.echo(f"{user} is enabled")
+    typer.echo(f"user {user} is enabled")
 
 
 @app.command("delete")

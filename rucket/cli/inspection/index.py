@@ -82,7 +82,7 @@ def _dump(index: SqliteIndexReader, path: Path) -> None:
         raise ConfigurationError(f"--dump: {path} already exists")
     with index.snapshot() as snapshot:
         written = write_dump(OsDisk(), str(path.absolute()), snapshot)
-    typer.echo(f"{path} shows record {written.position}: {written.row_count} rows")
+    typer.echo(f"wrote {written.row_count} rows to {path}, as of log record {written.position}")
 
 
 def _table(name: str) -> Table:

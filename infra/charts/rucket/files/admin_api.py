@@ -76,7 +76,7 @@ class AdminApi:
             except ssl.SSLCertVerificationError as error:
                 raise AccessError(f"The certificate of {pod.name} is untrusted: {error}") from error
             except (OSError, http.client.HTTPException) as error:
-                raise AdminError(f"{pod.name} did not respond: {error}") from error
+                raise AdminError(f"Pod {pod.name} did not respond: {error}") from error
             if status != 403:
                 break
         if status < 300:
@@ -85,7 +85,7 @@ class AdminApi:
         kind = {403: AccessError, 404: UnsupportedError}.get(status, AdminError)
         if "NoSuchNode" in detail:
             kind = AdminError
-        raise kind(f"{pod.name} refused {method} {target} with HTTP {status}: {detail}")
+        raise kind(f"Pod {pod.name} refused {method} {target} with HTTP {status}: {detail}")
 
     def request_any(
         self, pods: Sequence[Pod], method: str, target: str, timeout_s: float = TIMEOUT_S

@@ -66,7 +66,7 @@ def bytes_of(quantity: str) -> int:
     """Parses a Kubernetes quantity. Kubernetes rewrites sizes, for example 1024Gi as 1Ti."""
     found = re.fullmatch(r"([0-9.]+(?:e[0-9]+)?)([mkKMGTPE]?)(i?)", quantity)
     if found is None:
-        raise RefusedError(f"The volume size {quantity!r} is invalid. Write a size such as 100Gi.")
+        raise RefusedError(f"The volume size {quantity!r} is invalid. Use a size such as 100Gi.")
     number, prefix, is_binary = found.groups()
     power = -1 if prefix == "m" else " KMGTPE".index(prefix.upper() or " ")
     return math.ceil(Decimal(number) * Decimal(1024 if is_binary else 1000) ** power)
@@ -97,7 +97,10 @@ def _require_drained(
         try:
             found = change.admin.request_any([pod] if pod else [], "GET", "/_admin/v1/devices")
         except AdminError as error:
-            raise RefusedError(f"Volume {volume} of {name} may hold data. {error}") from error
+            raise RefusedError(
+                f"Cannot verify that volume {volume} of pod {name} is drained, so it may still "
+                f"hold data. {error}"
+            ) from error
         for device in found["devices"]:
             if device["path"].startswith(f"/devices/{volume}/") and device["state"] != "drained":
                 raise RefusedError(f"Volume {volume} of {name} is not drained. {advice}")
@@ -108,6 +111,6 @@ def _enlarge(change: Change, claim: dict[str, Any], size: str) -> None:
     if bytes_of(requested) < bytes_of(size):
         patch = {"spec": {"resources": {"requests": {"storage": size}}}}
         change.api.request("PATCH", f"persistentvolumeclaims/{name}", patch)
-        log(f"Claim {name} now requests {size}.")
+        log(f"Volume claim {name} now requests {size}.")
     elif bytes_of(requested) > bytes_of(size):
         log(f"Volume claim {name} stays at {requested}, because volumes cannot shrink.")

@@ -84,7 +84,7 @@ class Evictions:
                 self._label(pod, DOWN if is_down and len(verified) >= workload.replicas - 1 else "")
         behind = [pod.name for pod in workload.pods if pod not in (*verified, *synced)]
         if behind and not problem:
-            problem = f"These pods are down or are still being refilled: {', '.join(behind)}."
+            problem = f"These pods are down or are still being backfilled: {', '.join(behind)}."
         if candidates := [pod for pod in synced if pod not in verified]:
             # The backlog is a node's own report. The check confirms it from the stored blobs.
             peer = (verified or candidates)[0]

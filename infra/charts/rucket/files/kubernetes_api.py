@@ -56,7 +56,9 @@ class KubernetesApi:
             message = json.loads(detail).get("message") if detail.startswith("{") else detail
             raise KubernetesError(f"Kubernetes refused {method} {path}: {message}") from None
         except (OSError, http.client.HTTPException) as error:
-            raise KubernetesError(f"{method} {path} failed: {error}") from error
+            raise KubernetesError(
+                f"Kubernetes API request {method} {path} failed: {error}"
+            ) from error
 
     @cached_property
     def _trust(self) -> ssl.SSLContext:

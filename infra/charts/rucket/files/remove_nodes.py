@@ -33,8 +33,8 @@ def remove_nodes(change: Change) -> None:
     workload = change.current()
     if workload.is_cluster != (change.replicas > 1):
         raise RefusedError(
-            f"{change.name} cannot change between a single server and a cluster. Install another "
-            "release, and copy the objects with an S3 client."
+            f"StatefulSet {change.name} cannot switch between a single server and a cluster. "
+            "Install another release, and copy the objects with an S3 client."
         )
     if workload.replicas > change.replicas and workload.is_cluster:
         change.wait(_Drain(change).step)
@@ -77,7 +77,10 @@ class _Drain:
         if down := [name for name in leaving if nodes[name]["role"] == "unreachable"]:
             if (down_s := change.clock() - self._reachable_at) > DROP_AFTER_S:
                 self._drop(pods, down, is_last_try=down_s > WAIT_S_MAX)
-            return f"Waiting for {', '.join(down)} to start, because a drain needs the node."
+            return (
+                f"Waiting for {', '.join(down)} to start, because a node must be running to be "
+                "drained."
+            )
         self._reachable_at = change.clock()
         last = leaving[-1]
         if nodes[last]["state"] == "member":

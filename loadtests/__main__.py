@@ -182,7 +182,7 @@ def _parser() -> argparse.ArgumentParser:
         metavar="N",
         type=positive,
         default=16,
-        help="maximum number of concurrent users",
+        help="number of concurrent users. The spike shape peaks at five times this number",
     )
     run.add_argument(
         "--duration-s",

@@ -50,7 +50,7 @@ def test_a_pod_that_is_being_refilled_stays_unverified_and_ready(backlog) -> Non
 
     assert store.reconcile() == [IN_SYNC, IN_SYNC, None]
     assert store.held() == []
-    assert "still being refilled: store-2" in store.api.events[-1]
+    assert "still being backfilled: store-2" in store.api.events[-1]
 
     store.cluster.members["store-2"] = healthy
     assert store.reconcile() == [IN_SYNC] * 3

@@ -141,7 +141,7 @@ def test_a_node_of_several_gets_what_a_dead_disk_had_from_the_others(tmp_path: P
         shutil.rmtree(two["path"])
         server.start()
         forgotten = run_rucket("admin", "device", "forget", "2", "--yes", "-e", server.endpoint)
-        assert "nothing is lost; other nodes have copies" in forgotten.stdout
+        assert "nothing is lost; other nodes have replicas" in forgotten.stdout
         server.stop()
         server.config["storage"] = {**storage, "devices": [one]}
         server.start()

@@ -116,7 +116,7 @@ def test_a_server_goes_back_to_the_release_before_until_its_upgrade_is_finished(
     run_release(server, new, **BY_HAND)
     with server:
         region = RegionOutputs("eu", (server.endpoint,), (), *_SIGNED_AS)
-        assert "isn't finished: it can be finished now" in finish(server, "--dry-run").stdout
+        assert "isn't finalized: you can finalize it now" in finish(server, "--dry-run").stdout
         assert unfinished_regions([region]) == ["eu"]
         assert list(finish_upgrades([region])) == ["eu: the upgrade is finished"]
         assert unfinished_regions([region]) == []

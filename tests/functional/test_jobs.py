@@ -43,7 +43,7 @@ def test_a_paused_job_stays_so_through_a_restart(tmp_path: Path) -> None:
         _job(server, "start", "orphans")
         _wait(lambda: _jobs(server)["orphans"]["last_success_ms"] > first_ms)
 
-        assert _job(server, "pause", "scrub") == "scrub is paused\n"
+        assert _job(server, "pause", "scrub") == "job scrub is paused\n"
         _wait(lambda: _jobs(server)["scrub"]["state"] == "paused")
         server.stop()
         server.start()

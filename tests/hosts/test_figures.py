@@ -51,4 +51,4 @@ def test_a_step_that_failed_fails_the_run_though_clients_noticed_nothing() -> No
     assert "BROKEN steps: 2 steps" in summary_lines(judged)
     for name in ("index.html", "junit.xml"):
         assert "host-eu-4 has no room" in str(files[name])
-    assert "0 of 1 scenarios hold" in str(files["index.html"])
+    assert "0 of 1 scenarios passed" in str(files["index.html"])

@@ -57,7 +57,7 @@ def test_the_gate_is_open_for_a_stack_that_has_what_the_suite_needs(
     judged = shell.type(f"make conformance SUITE={S3_TESTS} ARGS='--stack {STACK} {gate}'")
 
     print(judged.out)
-    assert "gate: open" in judged.out
+    assert "regression check: passed" in judged.out
     shell.type("make down")
 
 

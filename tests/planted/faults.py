@@ -106,7 +106,7 @@ def _take_all_but_one(self, rows):
 _PageScan._take_objects = _take_all_but_one
 """,
         (*_LOAD, "listing"),
-        "wrong bytes: listing of ",
+        "data mismatch: listing of ",
     ),
     PlantedFault(
         "range off by one",
@@ -122,7 +122,7 @@ def resolve_range(header, size_bytes):
     return ByteRange(found.first + 1, found.last + 1)
 """,
         (*_LOAD, "mixed"),
-        "wrong bytes: ",
+        "data mismatch: ",
     ),
     PlantedFault(
         "lost update",
@@ -135,7 +135,7 @@ def write_refusal(condition, current, key):
     return None
 """,
         (*_LOAD, "contended"),
-        "a line that was written is missing",
+        "the object is missing a line from an acknowledged write",
     ),
     PlantedFault(
         "open lock",

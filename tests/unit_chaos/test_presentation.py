@@ -60,5 +60,5 @@ def test_a_drawn_plan_is_shown_with_what_came_of_it() -> None:
     ]
     assert all(planned.fault.name in page for planned in drawn.faults)
     assert "the fault could not be cleared: no" in page
-    assert "left out: no suitable node" in page
+    assert "skipped: no suitable node" in page
     assert files["region-random-node-1.log"] == b"!"

@@ -110,7 +110,8 @@ def test_a_temporary_drop_fails_although_it_is_repaired() -> None:
     watched = _watch(_SHORT, _SHORT, _SHORT, _MOVED)
     (verdict,) = (one for one in check_redundancy(watched.seen, ()) if not one.kept)
     assert verdict.promise == "redundancy kept"
-    assert "large fell from 2 to 1" in verdict.problems[0]
+    assert "large lost redundancy" in verdict.problems[0]
+    assert "dropped from 2 to 1" in verdict.problems[0]
 
 
 def test_a_response_that_races_with_a_move_is_not_a_drop() -> None:

@@ -37,7 +37,7 @@ def test_all_scenarios_are_listed_with_their_needs(capsys: pytest.CaptureFixture
 @pytest.mark.parametrize(
     ("arguments", "reason"),
     [
-        (["run", "no-such-thing"], "there is no scenario no-such-thing"),
+        (["run", "no-such-thing"], "unknown scenario no-such-thing"),
         (["run", "latency", "--report", __file__], "is a file"),
         (["run", "latency", "--endpoint", "http://127.0.0.1:9"], "credentials are required"),
         (["run", "latency", "--command", "true"], "requires --endpoint"),

@@ -82,7 +82,7 @@ def test_a_test_that_never_ran_isn_t_forgotten() -> None:
         ),
         ("E       Failed: Timeout (>60.0s) from pytest-timeout.", "timeout after 60.0 s"),
         ("x\nE       assert 200 == 403\nE        +  where", "returned 200 instead of 403"),
-        ("", "no word"),
+        ("", "no output"),
     ],
 )
 def test_a_cause_is_the_server_s_error_where_there_is_one(detail: str, cause: str) -> None:

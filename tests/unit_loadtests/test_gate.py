@@ -41,7 +41,7 @@ def test_more_than_tolerated_is_exceeded(
 
     assert verdict.is_exceeded is is_exceeded
     assert verdict.may_be_lowered is may_be_lowered
-    assert ("MORE" in to_lines([verdict])[0]) is is_exceeded
+    assert ("EXCEEDS" in to_lines([verdict])[0]) is is_exceeded
 
 
 def test_what_the_baseline_lacks_passes_and_says_so() -> None:

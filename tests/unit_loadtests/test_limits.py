@@ -39,8 +39,8 @@ def test_output_of_wrk_is_read() -> None:
     [
         (OUTPUT + "  Non-2xx or 3xx responses: 17\n", "Non-2xx or 3xx responses: 17"),
         ("  Socket errors: connect 3, read 0\n" + OUTPUT, "Socket errors: connect 3"),
-        ("unable to connect", "printed no rate: unable to connect"),
-        (OUTPUT.replace("18345.67", "0.00"), "printed no rate"),
+        ("unable to connect", "request rate in the output of wrk: unable to connect"),
+        (OUTPUT.replace("18345.67", "0.00"), "request rate in the output of wrk"),
     ],
 )
 def test_failed_requests_of_wrk_void_the_run(text: str, message: str) -> None:

@@ -130,7 +130,7 @@ def test_the_report_has_every_figure_and_says_how_it_was_taken() -> None:
     [
         (["--minio", "minio"], "--minio and --mc must be used together"),
         (["--rates", "100,0"], "argument --rates"),
-        (["--away-objects", "1000001"], "at most 1,000,000"),
+        (["--away-objects", "1000001"], "must not exceed 1,000,000"),
     ],
 )
 def test_options_that_make_no_sense_are_refused_before_anything_runs(

@@ -103,5 +103,5 @@ def test_limits_stand_below_the_table_when_they_were_measured() -> None:
         "- GET 1 KiB: the client uses 50.0 µs of CPU time per request, "
         "which allows at most 20,000 requests per second."
     ) in page
-    assert "No ratio can exceed 5.0 to other. The client spends this time in 30% recv_into." in page
+    assert "speedup is 5.0 over other. The client spends this time in 30% recv_into." in page
     assert "Compared with the machine" not in to_markdown(REPORT)

@@ -68,7 +68,7 @@ def test_a_file_of_thresholds_is_read(tmp_path: Path) -> None:
         ("[", "is not TOML"),
         ("[operation.GetObject]", "unsupported table operation"),
         ("[operations]\nGetObject = 3", "is not a table"),
-        ("[total]\np98_ms_max = 3", "has no threshold p98_ms_max"),
+        ("[total]\np98_ms_max = 3", "unknown threshold p98_ms_max"),
         ("[total]\np99_ms_max = '3'", "must be a non-negative number"),
         ("[total]\np99_ms_max = true", "must be a non-negative number"),
         ("[total]\np99_ms_max = -1", "must be a non-negative number"),

@@ -72,7 +72,7 @@ def test_polling_slows_down_on_request(responses: list[Any]) -> None:
 @pytest.mark.parametrize(
     ("script", "reason"),
     [
-        ([DEVICE, *[PENDING] * 100], "the code expired"),
+        ([DEVICE, *[PENDING] * 100], "the sign-in code expired"),
         ([DEVICE, {"error": "access_denied"}], "access_denied"),
         ([DEVICE, {"access_token": "x"}], "missing the field id_token"),
         ([{"error": "invalid_client\x1b"}], r"invalid_client \("),

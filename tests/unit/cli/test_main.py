@@ -136,7 +136,7 @@ def test_an_unknown_command_is_a_usage_error(command_line: CommandLine) -> None:
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (["-b", "nonsense"], "server.bind: 'nonsense' is not HOST:PORT"),
+        (["-b", "nonsense"], "server.bind: 'nonsense' is not a valid HOST:PORT address"),
         (["-b", "0.0.0.0:9000"], "Set auth.access_key and auth.secret_key"),
         (["-c", "missing.toml"], "missing.toml can't be read"),
         (["--peers", "a,b"], "cluster.peers[0]: 'a' must have the form NAME=HOST:PORT"),

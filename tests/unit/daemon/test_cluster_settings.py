@@ -76,7 +76,7 @@ def test_a_member_behind_another_address_listens_at_its_own() -> None:
             {"discover": "ec2:a=b", "secret": SECRET},
             r"needs \[cluster.ec2\]\. .* set url, access_key and secret_key",
         ),
-        ({"dns_server": "127.0.0.1"}, "is not HOST:PORT"),
+        ({"dns_server": "127.0.0.1"}, "is not a valid HOST:PORT address"),
         ({"dns_server": "169.254.169.254:53"}, "is a cloud metadata service, which Rucket never"),
         ({"ec2": {"url": "http://169.254.169.254/"}}, "A cloud metadata service is not allowed"),
         ({"ec2": {"url": "ftp://ec2.test"}}, "a URL such as"),

@@ -66,7 +66,7 @@ def test_a_host_with_several_addresses_has_the_same_one_for_all(dns) -> None:
         ("node-1.test", "169.254.7.7", "not a valid node address"),
         ("node-1.test", "0.0.0.0", "not a valid node address"),
         ("10-1-0-7.rucket.test", "10.1.0.7", "use a StatefulSet"),
-        ("node-2.elsewhere.test", "10.0.0.7", "more than one host or port for node-2"),
+        ("node-2.elsewhere.test", "10.0.0.7", "more than one host or port for node node-2"),
     ],
 )
 def test_who_can_be_no_member_is_told_and_the_others_are_found(dns, host, address, trouble) -> None:

@@ -149,7 +149,7 @@ async def _speak_http(region: _Region) -> None:
 
 
 async def _come_with_another_secret(region: _Region) -> None:
-    with pytest.raises(ConnectionLostError, match=r"it has a different cluster\.secret"):
+    with pytest.raises(ConnectionLostError, match=r"the peer has a different cluster\.secret"):
         await region.member("b", SECRET[1:]).connect("a")
 
 
@@ -237,7 +237,7 @@ def test_who_is_refused_is_counted_and_keeps_nobody_away(
 
     _run(scenario)
 
-    assert caplog.text.count("a connection from 127.0.0.1 is refused") == 1
+    assert caplog.text.count("refused a cluster connection from 127.0.0.1") == 1
 
 
 def test_a_flood_of_silent_connections_keeps_no_member_away() -> None:

@@ -43,7 +43,7 @@ async def _start(gateway: ServiceContext, name: str, address: str) -> None:
     ("address", "error", "message"),
     [
         ("four.example:9002", InvalidArgument, "'four.example' is not an IP address"),
-        ("10.0.0.4", InvalidArgument, "is not HOST:PORT"),
+        ("10.0.0.4", InvalidArgument, "is not a valid HOST:PORT address"),
         ("10.0.0.4:65535", InvalidArgument, "two consecutive ports"),
         ("10.0.0.4:99999", InvalidArgument, "is not between 1 and 65535"),
         ("10.0.0.3:9002", InvalidRequest, "three at 10.0.0.3:9002 is already in the cluster"),

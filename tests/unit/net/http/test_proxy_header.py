@@ -58,7 +58,7 @@ def test_requests_and_handshakes_are_told_from_a_header_at_once(data: bytes) -> 
         (b"PROXY TCP6 fe80::1%name ::1 1 2\r\n", "two addresses"),
         (b"PROXY TCP4 010.0.0.1 10.0.0.2 1 2\r\n", "invalid IPv4"),
         (b"PROXY TCP6 ::1 10.0.0.2 1 2\r\n", "invalid IPv6"),
-        (b"PROXY TCP4 10.0.0.1 10.0.0.2 1 65536\r\n", "above 65535"),
+        (b"PROXY TCP4 10.0.0.1 10.0.0.2 1 65536\r\n", "greater than 65535"),
         (block(0x11, 0x11, bytes(12)), "command byte has the unknown value 0x11"),
         (block(0x22, 0x11, bytes(12)), "command byte has the unknown value 0x22"),
         (block(0x21, 0x41, bytes(12)), "transport byte has the unknown value 0x41"),

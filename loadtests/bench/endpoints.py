@@ -49,22 +49,26 @@ def parse_endpoint(text: str) -> Endpoint:
     """Parse `name=http://host:port,access key,secret key`.
 
     Raises:
-        EndpointError: The string does not have this form.
+        EndpointError: The string does not have this form. The message never quotes the string,
+            because any part of a malformed string may be the secret key.
     """
     name, equals, rest = text.partition("=")
     parts = rest.split(",")
     if not (name and equals) or len(parts) != 3 or not all(parts):
-        raise EndpointError(
-            f"invalid endpoint {text!r}. Use the format NAME=URL,ACCESS_KEY,SECRET_KEY."
-        )
+        raise EndpointError("invalid endpoint. Use the format NAME=URL,ACCESS_KEY,SECRET_KEY.")
     url, access_key, secret_key = parts
-    split = urlsplit(url)
+    invalid_url = EndpointError(
+        "invalid endpoint URL. Use the format http://HOST:PORT. The load generator does not "
+        "support TLS."
+    )
+    try:
+        split = urlsplit(url)
+        port = split.port or DEFAULT_PORT
+    except ValueError:
+        raise invalid_url from None
     if split.scheme != "http" or split.hostname is None or split.path not in ("", "/"):
-        raise EndpointError(
-            f"{url!r} is not a URL of the form http://HOST:PORT. The load generator does not "
-            "support TLS."
-        )
-    return Endpoint(name, split.hostname, split.port or DEFAULT_PORT, access_key, secret_key)
+        raise invalid_url
+    return Endpoint(name, split.hostname, port, access_key, secret_key)
 
 
 def require_loopback(endpoint: Endpoint) -> None:

@@ -110,3 +110,23 @@ def test_other_machines_are_refused() -> None:
 
     with pytest.raises(EndpointError, match="not on this machine"):
         require_loopback(parse_endpoint("there=http://192.0.2.1:9000,k,s"))
+
+
+@pytest.mark.parametrize(
+    "endpoint",
+    [
+        f"{HERE},key,top-secret",
+        f"{HERE},key,top-secret=",
+        f"a={HERE},top-secret",
+        f"a=top-secret,key,{HERE}",
+        "a=http://127.0.0.1:port,key,top-secret",
+        "a=http://[::1,key,top-secret",
+    ],
+)
+def test_error_for_a_malformed_endpoint_omits_the_secret_key(endpoint, capsys):
+    with pytest.raises(SystemExit):
+        parse_options(["--target", endpoint])
+
+    error = capsys.readouterr().err
+    assert "top-secret" not in error
+    assert "argument --target: invalid endpoint" in error

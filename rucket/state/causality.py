@@ -74,9 +74,7 @@ def had_seen(later: ObjectMetadata | Tombstone, earlier: ObjectMetadata) -> bool
 def written_in(
     region: str, metadata: ObjectMetadata, current: ObjectMetadata | None
 ) -> ObjectMetadata:
-    """Adds the causal history to a new version. Returns it unchanged if there are no other
-    regions.
-    """
+    """Adds the causal history to a new version, unless there is only one region."""
     if not region:
         return metadata
     seen = seen_in(region, current)

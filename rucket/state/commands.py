@@ -424,7 +424,7 @@ class ForgetCluster(Record, frozen=True, tag=23):
 
 
 class StreamNote(Record, frozen=True):
-    """A key-value note of a stream. A value of None deletes the note."""
+    """A key-value pair that is stored with a stream. A value of None deletes the pair."""
 
     key: bytes
     value: bytes | None
@@ -518,9 +518,7 @@ class MergeUser(Record, frozen=True, tag=29):
 
 
 class MergeAccessKey(Record, frozen=True, tag=30):
-    """Applies another region's change to an access key. `canonical_id` identifies the key's
-    user.
-    """
+    """Applies another region's change to an access key of the user with ID `canonical_id`."""
 
     commit_id: Id
     access_key_id: str
@@ -530,9 +528,7 @@ class MergeAccessKey(Record, frozen=True, tag=30):
 
 
 class JoinRegions(Record, frozen=True, tag=31):
-    """Joins multi-region replication under the given region name, or leaves if the name is
-    empty.
-    """
+    """Joins multi-region replication as the region `name`, or leaves if `name` is empty."""
 
     commit_id: Id
     name: str
@@ -625,9 +621,7 @@ class PutEntities(Record, frozen=True, tag=38):
 
 
 class MergeEntities(Record, frozen=True, tag=39):
-    """Merges entities from another region or a backup, using the merge rule for each entity's
-    kind.
-    """
+    """Merges entities from another region or a backup, using the merge rule of each kind."""
 
     commit_id: Id
     entities: tuple[Entity, ...]
@@ -656,8 +650,9 @@ class CreateIamUser(Record, frozen=True, tag=42):
 
 
 class DeleteIamUser(Record, frozen=True, tag=43):
-    """Deletes the IAM user with this name and ID, unless the user has access keys or
-    policies. Requires cluster version 5.
+    """Deletes the IAM user with this name and ID, unless the user has access keys or policies.
+
+    Requires cluster version 5.
     """
 
     commit_id: Id
@@ -730,7 +725,7 @@ class Audited(Record, frozen=True, tag=41):
 
 
 class Attributed(Record, frozen=True, tag=44):
-    """An envelope for a change to an object and its origin. Requires cluster version 5.
+    """An envelope that records what caused a change to an object. Requires cluster version 5.
 
     Only event notifications use the origin (`rucket.state.events`). See `Audited` for `command`.
     """

@@ -36,14 +36,12 @@ _KIND = struct.Struct(">H")
 
 
 def latest_or_deleted(entity: Entity) -> tuple[int, int, bool, bytes]:
-    """Merge rule in which the last write wins and a deletion wins a tie. Use this for grants."""
+    """Last-writer-wins merge rule in which a deletion wins a tie. Use this for grants."""
     return entity.hlc, entity.inferred_hlc, entity.value is None, entity.value or b""
 
 
 def latest_or_present(entity: Entity) -> tuple[int, int, bool, bytes]:
-    """Merge rule in which the last write wins and a deletion loses a tie. Use this for
-    restrictions.
-    """
+    """Last-writer-wins merge rule in which a deletion loses a tie. Use this for restrictions."""
     return entity.hlc, entity.inferred_hlc, entity.value is not None, entity.value or b""
 
 

@@ -84,9 +84,7 @@ class KeyUseView:
     """The `View` of `KEY_USE`. It prevents a delayed write from replacing a more recent use."""
 
     def check(self, snapshot: Snapshot, writes: Sequence[EntityWrite]) -> Rejected | None:
-        """Accepts all writes. An outdated write is skipped later, so that it does not fail its
-        batch.
-        """
+        """Accepts all writes. `write` skips outdated ones, so that they do not fail the batch."""
         del snapshot, writes
         return None
 

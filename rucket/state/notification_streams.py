@@ -61,7 +61,7 @@ _U64: Final = struct.Struct(">Q")
 
 
 class BucketRules(Record, frozen=True):
-    """A bucket's owner and its encoded `StoredNotifications`. Both are empty without rules."""
+    """A bucket's owner and its encoded `StoredNotifications`. Both are empty if it has no rules."""
 
     owner_id: str = ""
     document: bytes = b""
@@ -135,7 +135,7 @@ def rules_at(snapshot: Snapshot, bucket_name: str, sequence_number: int) -> Buck
 
 
 def saved_rules(snapshot: Snapshot, after: bytes, limit: int) -> list[tuple[bytes, int]]:
-    """Returns a page of the notes in `RULES_STREAM`, each as its key and its log record."""
+    """Returns a page of the notes in `RULES_STREAM`, as pairs of key and sequence number."""
     notes = stream_notes(snapshot, RULES_STREAM, after, limit)
     return [(key, _U64.unpack(key[-_U64.size :])[0]) for key, _ in notes]
 

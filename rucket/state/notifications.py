@@ -29,7 +29,7 @@ class Notification:
     Attributes:
         name: The event name, without the ``s3:`` prefix.
         bucket_owner_id: The canonical ID of the bucket's owner at the time of the event.
-        place: The log record, and the index among the events of that record.
+        place: The sequence number of the log record, and the event's index within that record.
     """
 
     event: Event

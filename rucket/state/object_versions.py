@@ -125,9 +125,7 @@ def put_newest(
 def newest_version(
     snapshot: Snapshot, bucket_id: int, key: str, statistics: BucketStatistics
 ) -> Version | None:
-    """Returns the newest version or delete marker. Unversioned buckets need only a single
-    lookup.
-    """
+    """Returns the newest version or delete marker. Unversioned buckets need one lookup."""
     if not statistics.versioning:
         return find_object_with_content(snapshot, bucket_id, key)
     return find_version(snapshot, bucket_id, key, None)

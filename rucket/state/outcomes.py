@@ -82,8 +82,9 @@ class Rejected(Record, frozen=True, tag=2):
 
 
 class Conflicted(Record, frozen=True, tag=3):
-    """The command had no effect because the gateway's snapshot was stale. The gateway should
-    retry.
+    """The command had no effect because the gateway's snapshot was stale.
+
+    The gateway should retry.
     """
 
 

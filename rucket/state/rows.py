@@ -26,7 +26,7 @@
 | STREAMS           | ordered(name)                            | StreamPosition               |
 |                   | ordered(name), a key                     | the value of the note        |
 | TOMBSTONES        | see `rucket.state.tombstones`            | Tombstone                    |
-| CONFLICTS         | same as TOMBSTONES| Conflict                     |
+| CONFLICTS         | same as TOMBSTONES                       | Conflict                     |
 | REGISTERS         | see `rucket.state.registers`             | Register                     |
 | ENTITIES          | see `rucket.state.entities`              | Entity                       |
 | IAM_LINKS         | see `rucket.state.iam.links`             | see `rucket.state.iam.links` |
@@ -87,9 +87,7 @@ CLUSTER_NODES_MAX = 1000
 """The maximum number of nodes in a cluster, including nodes that have been removed."""
 
 TRANSFERS_ID = 0
-"""A pseudo-bucket ID. Chunked transfers from other regions are assembled as uploads under this
-ID.
-"""
+"""The ID of the pseudo-bucket in which chunked transfers from other regions are assembled."""
 
 _CACHED_BUCKETS_MAX = 64
 _CACHED_OBJECTS_MAX = 4096
@@ -238,9 +236,7 @@ def unordered(key: bytes, start: int) -> tuple[str, int]:
 
 
 def prefix_end(prefix: bytes) -> bytes | None:
-    """Returns the smallest key after all keys that start with `prefix`, or None if there is
-    none.
-    """
+    """Returns the smallest key after all keys that start with `prefix`, if one exists."""
     stripped = prefix.rstrip(b"\xff")
     return stripped[:-1] + bytes([stripped[-1] + 1]) if stripped else None
 

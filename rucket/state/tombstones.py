@@ -108,9 +108,7 @@ def find_conflict(
 def winner_over(
     snapshot: Snapshot, bucket_name: str, key: str, version: VersionName
 ) -> VersionName | None:
-    """Returns the version that won against a hidden version, or None if the version is not
-    hidden.
-    """
+    """Returns the version that won against a hidden version, or None for any other version."""
     conflict = find_conflict(snapshot, bucket_name, key, version)
     return conflict.winner if conflict is not None and conflict.is_hidden else None
 
@@ -162,9 +160,7 @@ def forget_history(
 def conflicts_of(
     snapshot: Snapshot, after: bytes, limit: int, bucket_name: str = ""
 ) -> list[tuple[bytes, Conflict]]:
-    """Returns up to `limit` conflicts after the row key `after`, in one bucket or in all
-    buckets.
-    """
+    """Returns up to `limit` conflicts after the row key `after`, optionally for one bucket."""
     prefix = ordered(bucket_name) if bucket_name else b""
     start = max(prefix, after + b"\0" if after else b"")
     rows = snapshot.scan(Table.CONFLICTS, start, prefix_end(prefix), limit)

@@ -1,0 +1,1 @@
+"""Storage on a single node: the write-ahead log, the index, blobs, checkpoints and backups."""

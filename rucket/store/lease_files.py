@@ -1,11 +1,11 @@
-"""Lease files, in which each process publishes its garbage collection watermark.
+"""Files in which each process publishes its garbage collection watermark.
 
 ::
 
     run/leases/NAME    watermark (HLC, u64), publication count (u64), crc over both (u32)
 
 The kernel releases a file's lock when the process exits for any reason, and an unlocked file is
-ignored. A file is locked before it is linked, so a new lease is never ignored.
+ignored. A file is locked before it is linked, so a new watermark is never ignored.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _logger = logging.getLogger(__name__)
 
 
 def encode_lease(watermark_hlc: int, publication: int) -> bytes:
-    """Encodes the contents of a lease file."""
+    """Encodes the contents of a watermark file."""
     content = _LEASE.pack(watermark_hlc, publication)
     return content + _CRC.pack(crc32c(content))
 
@@ -50,7 +50,7 @@ class WatermarkFile:
     """The `WatermarkPublisher` of a process. All calls block and must not run concurrently.
 
     Args:
-        directory: The directory of all lease files, created on demand.
+        directory: The directory of all watermark files, created on demand.
         name: A file name that no process has used before.
     """
 
@@ -81,7 +81,7 @@ class WatermarkFile:
         self._file = file
 
     def close(self) -> None:
-        """Releases the lease. Idempotent."""
+        """Removes the watermark file. Idempotent."""
         if self._file is not None:
             with contextlib.suppress(FileNotFoundError, DeviceError):
                 self._disk.remove(f"{self._directory}/{self._name}")
@@ -91,7 +91,7 @@ class WatermarkFile:
 
 @dataclass(slots=True)
 class _Seen:
-    """The last observed contents of a lease, and the time at which they were first observed."""
+    """The last observed contents of a watermark file, and when they were first observed."""
 
     watermark_hlc: int
     publication: int
@@ -100,10 +100,10 @@ class _Seen:
 
 
 class WatermarkFiles:
-    """Reads all lease files of a node. All calls block.
+    """Reads all watermark files of a node. All calls block.
 
     Args:
-        silence_s_max: The lease of a process that has published nothing for this long is ignored.
+        silence_s_max: A process that has published nothing for this long is ignored.
     """
 
     def __init__(self, disk: Disk, directory: str, clock: Clock, silence_s_max: float) -> None:
@@ -114,10 +114,10 @@ class WatermarkFiles:
         self._seen: dict[str, _Seen] = {}
 
     def lowest_watermark_hlc(self) -> int | None:
-        """Returns the lowest watermark of all processes, or None if no process has a lease.
+        """Returns the lowest watermark of all processes, or None if none is published.
 
         Raises:
-            DeviceError: The lease files cannot be read.
+            DeviceError: The watermark files cannot be read.
         """
         names = names_in(self._disk, self._directory)
         self._seen = {name: seen for name, seen in self._seen.items() if name in names}
@@ -131,7 +131,7 @@ class WatermarkFiles:
         try:
             file = self._disk.open(path)
         except FileNotFoundError:
-            return None  # The process has just released the lease.
+            return None  # The process has just removed its file.
         try:
             if file.try_lock():
                 with contextlib.suppress(FileNotFoundError):

@@ -100,9 +100,7 @@ class CursorLogRetention:
         self._backlog_bytes_max = backlog_bytes_max
 
     def first_needed(self) -> int | None:
-        """Returns the first record that is still needed, or None if there are no consumers.
-        Blocks.
-        """
+        """Returns the first record that is still needed, or None without consumers. Blocks."""
         wanted = [self._wanted(name) for name in self._cursors.names()]
         if not wanted:
             return None

@@ -349,9 +349,7 @@ class Store:
             self._apply(entries)
 
     def _forget_unapplied_outcomes(self) -> None:
-        """Reloads the recent command results from the index, to discard those of a failed
-        transaction.
-        """
+        """Reloads the recent command results from the index after a failed transaction."""
         with self._index.snapshot() as snapshot:
             self._recent = RecentOutcomes(snapshot)
 

@@ -38,8 +38,6 @@ _STORED_BYTES_PER_CHARACTER_MAX: Final = 8
 
 
 def policy_size(document: bytes) -> int:
-    """Returns the size of a policy for quota purposes. Whitespace counts only if it is
-    excessive.
-    """
+    """Returns the size of a policy for quotas. Only excessive whitespace is counted."""
     characters = len(document.translate(None, b" \t\r\n").decode(errors="replace"))
     return max(characters, len(document) // _STORED_BYTES_PER_CHARACTER_MAX)

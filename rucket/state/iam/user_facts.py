@@ -128,7 +128,7 @@ def writes_between(
     """Returns the attribute writes that turn the old record of a user into the new record.
 
     Args:
-        restated: the attributes to write even if they are unchanged. Setting a restriction again
+        restated: The attributes to write even if they are unchanged. Setting a restriction again
             must override an earlier change that has not yet arrived from another region.
     """
     old, new = {} if before is None else facts_in(before), facts_in(after)

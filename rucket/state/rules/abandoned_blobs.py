@@ -67,16 +67,12 @@ def abandon_blobs(command: AbandonBlobs, hlc: int, transaction: Transaction) -> 
 
 
 def abandoned_at(snapshot: Snapshot, hlc: int) -> set[bytes]:
-    """Returns the blobs of the `AbandonBlobs` command with this timestamp, if it has been
-    applied.
-    """
+    """Returns the blobs of the applied `AbandonBlobs` command with this timestamp, if any."""
     return _ids_in(snapshot.get(Table.META, _list_key(hlc)) or b"")
 
 
 def late_commit_refusal(command: Command, snapshot: Snapshot) -> Rejected | None:
-    """Returns `TOO_LATE` if a node may have deleted any of the command's new blobs, otherwise
-    None.
-    """
+    """Returns `TOO_LATE` if a node may have deleted any of the command's new blobs."""
     if not isinstance(command, WITH_NEW_BLOBS) or not command.blobs_begun_hlc:
         return None
     newest_hlc, expired_hlc = _summary(snapshot)

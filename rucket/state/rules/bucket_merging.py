@@ -115,9 +115,7 @@ def removed_hlc_of(state: BucketState, bucket: BucketInfo) -> int:
 
 
 def is_news(snapshot: Snapshot, state: BucketState, *, is_needed: bool) -> bool:
-    """Returns whether merging `state` would change anything, so that callers can skip the
-    command.
-    """
+    """Returns whether merging `state` would change anything. If not, callers can skip it."""
     here = bucket_state(snapshot, state.name)
     if _changes_bucket(here, state, is_needed=is_needed):
         return True
@@ -146,9 +144,7 @@ def _latest(ours: dict[str, int], theirs: dict[str, int]) -> dict[str, int]:
 def delete_bucket(
     command: DeleteBucket, hlc: int, transaction: Transaction, removal: Removal
 ) -> Outcome:
-    """Deletes a bucket, and keeps its access settings in case another region restores the
-    bucket.
-    """
+    """Deletes a bucket, and keeps its access settings in case another region restores it."""
     is_kept = bool(command.region) and has_entities(transaction)
     state = bucket_state(transaction, command.name) if is_kept else None
     outcome = bucket_rules.delete_bucket(command, hlc, transaction, removal)
@@ -319,9 +315,7 @@ def _write(state: BucketState, bucket: BucketInfo, transaction: Transaction) -> 
 def _settle_clash(
     ours: BucketInfo, state: BucketState, hlc: int, transaction: Transaction
 ) -> Outcome:
-    """Resolves a name conflict between buckets of different owners. The older bucket keeps the
-    name.
-    """
+    """Resolves a name conflict between buckets of different owners. The older bucket wins."""
     theirs = state.bucket
     assert theirs is not None
     if (ours.created_hlc, ours.owner_id) < (theirs.created_hlc, theirs.owner_id):

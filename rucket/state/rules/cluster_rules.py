@@ -120,9 +120,7 @@ def declare_placement(command: DeclarePlacement, hlc: int, transaction: Transact
 
 
 def _settle_placement(known: AgreedPlacement, transaction: Transaction) -> None:
-    """Activates the declared placement if all nodes agree. Leaving and removed nodes are
-    ignored.
-    """
+    """Activates the declared placement if all nodes agree, ignoring leaving and removed nodes."""
     if not known.by_node:
         return  # Nodes of earlier releases may not understand this row.
     members = [each.name for each in cluster_nodes(transaction) if each.state is NodeState.MEMBER]

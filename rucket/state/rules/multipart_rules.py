@@ -180,9 +180,7 @@ def _parts(transaction: Transaction, upload_id: bytes, expected_count: int) -> _
 
 
 def _stale_choice(command: CompleteMultipartUpload, parts: _Parts) -> Outcome | None:
-    """Returns a failure result if a selected part is missing or was replaced, and None
-    otherwise.
-    """
+    """Returns a failure result if a selected part is missing or was replaced, otherwise None."""
     for chosen in command.parts:
         found = parts.get(chosen.part_number)
         if found is None:

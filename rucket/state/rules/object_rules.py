@@ -254,9 +254,7 @@ def _add_delete_marker(
 
 
 def change_object(command: ChangeObject, hlc: int, transaction: Transaction) -> Outcome:
-    """Changes the tags, ACL, retention or legal hold of a version, or restores an archived
-    version.
-    """
+    """Changes the tags, ACL, retention, legal hold or archive restore state of a version."""
     found = find_version(transaction, command.bucket_id, command.key, command.version)
     if found is None:
         if find_statistics(transaction, command.bucket_id) is None:

@@ -1,4 +1,6 @@
-"""Stores the positions and notes of streams, which follow the log for external consumers.
+"""Stores the state of streams, which follow the log for external consumers.
+
+A stream has a log position and any number of key-value pairs, which are called notes.
 
 ::
 

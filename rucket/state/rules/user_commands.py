@@ -62,9 +62,7 @@ _RESENT: Final = "resent"
 
 
 def put_user(command: PutUser, hlc: int, transaction: Transaction) -> Outcome:
-    """Creates or replaces a user, and writes the attributes that differ from the previous
-    record.
-    """
+    """Creates or replaces a user, and writes the attributes that have changed."""
     if not has_entities(transaction):
         return user_rules.put_user(command, hlc, transaction)
     before = find_user(transaction, command.user.name)
@@ -92,9 +90,7 @@ def put_user(command: PutUser, hlc: int, transaction: Transaction) -> Outcome:
 
 
 def delete_user(command: DeleteUser, hlc: int, transaction: Transaction) -> Outcome:
-    """Deletes a user and the user's attributes. With multiple regions, a deletion marker is
-    kept.
-    """
+    """Deletes a user and their attributes. With multiple regions, a deletion marker is kept."""
     user = find_user(transaction, command.name)
     outcome = user_rules.delete_user(command, hlc, transaction)
     if user is not None and isinstance(outcome, Committed) and has_entities(transaction):
@@ -145,9 +141,7 @@ def delete_access_key(command: DeleteAccessKey, hlc: int, transaction: Transacti
 
 
 def merge_access_key(command: MergeAccessKey, hlc: int, transaction: Transaction) -> Outcome:
-    """Merges an access key. A deleted user's key is dropped, even if the user ID has been
-    reused.
-    """
+    """Merges an access key. A deleted user's key is dropped, even if the user ID was reused."""
     access_key = command.access_key
     if not has_entities(transaction):
         if access_key is not None:
@@ -247,8 +241,8 @@ def _merge_record(
         user = _add_merged_user(record, hlc, transaction)
         has_changed = True
     elif record.created_hlc > user.created_hlc:
-        # Two regions created the same ID. A deletion between the two creations must spare the
-        # later.
+        # Two regions created the same ID. A deletion between the two creations must not delete the
+        # newer user.
         later = msgspec.structs.replace(user, created_hlc=record.created_hlc)
         user_merging.replace_user(user, later, transaction)
         has_changed = True

@@ -26,9 +26,7 @@ if TYPE_CHECKING:
     from rucket.state.outcomes import Outcome
 
 USERS_PER_BATCH: Final = 200
-"""The batch size. It is part of the state machine, because all nodes must convert the same
-users.
-"""
+"""The batch size is part of the state machine, because all nodes must convert the same users."""
 
 _POSITION: Final = b"next_user_to_convert"
 

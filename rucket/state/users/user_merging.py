@@ -54,9 +54,7 @@ def user_changed_hlc(snapshot: Snapshot, name: str) -> int:
 
 
 def access_key_changed_hlc(snapshot: Snapshot, access_key_id: str) -> int:
-    """Returns the timestamp of an access key's last change or deletion, or 0 if the key is
-    unknown.
-    """
+    """Returns the timestamp of an access key's last change or deletion, or 0 if unknown."""
     register = find_register(snapshot, Kind.ACCESS_KEY, access_key_id)
     if register is not None:
         return register.hlc

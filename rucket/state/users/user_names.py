@@ -44,9 +44,7 @@ def index_user(user_id: str, transaction: Transaction) -> None:
 
 
 def displaced(snapshot: Snapshot, user: User) -> User:
-    """Returns an IAM user under a fallback name, for use while another user has the requested
-    name.
-    """
+    """Returns an IAM user with a fallback name, for use while the requested name is taken."""
     name, _ = claim_of_user(snapshot, user)
     renamed = with_suffix(with_iam_name(user, name))
     other = find_user(snapshot, renamed.name)

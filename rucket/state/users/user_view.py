@@ -67,9 +67,7 @@ def deletion_of(user_id: str, account_id: str, hlc: int) -> Entity:
 
 
 def is_converted(snapshot: Snapshot, user_id: str) -> bool:
-    """Returns whether a user's attributes are stored individually, and not only as a whole
-    record.
-    """
+    """Returns whether a user's attributes are stored individually, not just as a whole record."""
     return find_entity(snapshot, BASELINE.key(user_id)) is not None
 
 

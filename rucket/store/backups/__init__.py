@@ -1,0 +1,1 @@
+"""Cluster backups: their file formats, and their creation, verification and expiry."""

@@ -1,9 +1,9 @@
 r"""Binary format of a blob file. This module performs no I/O.
 
     data             all the bytes of the blob
-    checks           a CRC32C, u32, for each block of `BLOCK_SIZE_BYTES` of the data
+    checksums        a CRC32C, u32, for each block of `BLOCK_SIZE_BYTES` of the data
     footer           magic "RKTBLOB\\0", format_version u16, zero u16, block_size u32,
-                     data_size u64, blob id (16 bytes), crc u32 over the checks,
+                     data_size u64, blob id (16 bytes), crc u32 over the checksums,
                      crc u32 over the footer before it
 
 All numbers are little-endian. The checksums follow the data, so a blob can be written in a single

@@ -246,9 +246,7 @@ class _Preparation:
         self._news: list[tuple[int, str]] = []
 
     def check(self, configured: Sequence[str]) -> list[str]:
-        """Checks all devices, and returns the directories that must be initialized as new
-        devices.
-        """
+        """Checks all devices, and returns the directories to initialize as new devices."""
         self._before = self._read_known()
         # Devices with an identity are checked first. A new device must not reuse the number of a
         # device that an interrupted start created but did not register.
@@ -304,9 +302,7 @@ class _Preparation:
         return devices
 
     def _examine(self, path: str) -> bool:
-        """Checks a configured directory. Returns False if it must first be initialized as a
-        device.
-        """
+        """Checks a configured directory. Returns False if it has not been initialized yet."""
         known = next(
             (
                 device

@@ -41,7 +41,7 @@ class Pager:
         found = list(itertools.islice(cursor[1], limit))
         if found and len(found) == limit:
             key = (found[-1][0], limit)
-            # If two listings meet, the newer walk is valid for both.
+            # If two listings reach the same position, the newer iterator is valid for both.
             if self._cursors.get(key, cursor)[0] <= cursor[0]:
                 self._cursors[key] = cursor
             for oldest in list(self._cursors)[:-_CURSORS_MAX]:

@@ -302,7 +302,8 @@ class NodeBlobs(Blobs):
         first = self._device_in(blob_id)
         yield from (number for number in dict.fromkeys((first, 0)) if number in self._devices)
         others = [number for number in sorted(self._devices) if number not in (first, 0)]
-        # A closed device stays closed until the next start, which sets `are_moved` if necessary.
+        # A device that refuses writes does so until the next start, which sets `are_moved` if
+        # necessary.
         if others and (self._are_moved or self._is_closed(first)):
             yield from others
 

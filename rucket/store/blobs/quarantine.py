@@ -70,7 +70,7 @@ class FileQuarantine:
 
     def _move(self, blob_id: BlobId, target: str) -> None:
         if isinstance(birth_of(blob_id), PackedOrigin):
-            # The order is that of `DeviceBlobs.open`, which ends with a file.
+            # Search in the same order as `DeviceBlobs.open`, which tries a separate file last.
             for store in (self._blobs.mirrors, self._blobs.packed):
                 with contextlib.suppress(FileNotFoundError):
                     self._take_out(store, blob_id, target)

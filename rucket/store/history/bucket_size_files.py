@@ -1,7 +1,7 @@
 """Stores the size of each bucket over time, in one small file for each bucket.
 
 A record is appended only if the size has changed, so idle buckets cause no writes. A full file is
-thinned out to the resolution at which the time ranges display its records.
+downsampled to the resolution at which the time ranges display its records.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 BUCKET_COUNT_MAX: Final = 2000
 RECORD_COUNT_MAX: Final = 800
-"""The size at which a file is thinned out. At most 680 records remain afterwards."""
+"""The record count at which a file is downsampled. At most 680 records remain afterwards."""
 
 _FORMAT: Final = RecordFormat(len(BucketSize.__struct_fields__))
 _NAME: Final = re.compile(r"(\d+)\.v1")
@@ -47,8 +47,8 @@ class BucketSizeFiles:
     def record(self, sizes: Mapping[int, BucketSize]) -> None:
         """Records the current sizes of all buckets by ID, and forgets the deleted buckets.
 
-        A bucket is tracked once it is no longer empty. At `BUCKET_COUNT_MAX`, the tracked buckets
-        keep their places, and the largest of the other buckets is the next to get one.
+        A bucket is tracked once it is no longer empty. At most `BUCKET_COUNT_MAX` buckets are
+        tracked. When a tracked bucket is deleted, the largest untracked bucket replaces it.
 
         Raises:
             StorageFullError, DeviceError: a file cannot be written.

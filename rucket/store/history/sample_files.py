@@ -1,7 +1,7 @@
-"""Stores a node's requests and capacity in one ring file for each time range.
+"""Stores a node's request and capacity statistics in one ring file for each time range.
 
-The position of a step follows from its time, so a file never grows beyond its range and needs no
-header. A record that is left over from an earlier pass is recognized by its start time.
+The offset of a sample is computed from its time, so a file never grows beyond its range and needs
+no header. A record that is left over from an earlier pass is recognized by its start time.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class SampleFiles:
                 file.write_at(offset, [_encode(sample)])
 
     def read(self, range_name: str) -> list[Sample]:
-        """Returns the samples of a range in the order of their times."""
+        """Returns the samples of a range in chronological order."""
         path = f"{self._directory}/{_file_name(range_name)}"
         records = _FORMAT.read(self._disk, path, _step_count(RANGES[range_name]))
         return [_decode(each) for each in sorted(records)]

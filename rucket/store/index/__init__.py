@@ -1,0 +1,1 @@
+"""The metadata index on SQLite, with its row checksums and read caches."""

@@ -1,0 +1,1 @@
+"""The write-ahead log (WAL): its format, writing, reading, recovery and repair."""

@@ -1,0 +1,1 @@
+"""Packs small blobs into shared segment files, and compacts those files."""

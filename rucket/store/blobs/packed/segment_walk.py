@@ -60,7 +60,7 @@ def walk_segment(
         found = read_record_header(file, segment_id, offset, path)
         if found is None:
             if written is None:
-                # Asked only once, because read-ahead makes preallocated space look like data.
+                # Queried only once, because read-ahead makes preallocated space look like data.
                 written = file.data_ranges(offset, size_bytes)
             offset = _next_candidate(file, offset + RECORD_ALIGNMENT_BYTES, written, size_bytes)
             continue

@@ -20,8 +20,8 @@ and the other devices are not affected.
 from __future__ import annotations
 
 import contextlib
+import functools
 import itertools
-import operator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 
@@ -472,7 +472,7 @@ class NodeBlobs(Blobs):
             batches.setdefault(first_choices[prefix], []).append(copy)
         for some in batches.values():
             blob_id, size_bytes = some[0][0], sum(len(data) for _, data in some)
-            write = operator.methodcaller("pack_copies" if uses_mirrors else "take_copies", some)
+            write = functools.partial(_write_batch, replicas=some, uses_mirrors=uses_mirrors)
             number, _ = self._store_replicas(blob_id, size_bytes, write)
             self._note_location(blob_id, number)
 
@@ -770,6 +770,15 @@ class NodeBlobs(Blobs):
             if self._is_there(device.number):
                 raise
             self._marks.put_up(device.number, DeviceFlag.LOST, device.path, str(error))
+
+
+def _write_batch(
+    blobs: AdoptingBlobs, replicas: Sequence[tuple[BlobId, Buffer]], *, uses_mirrors: bool
+) -> None:
+    if uses_mirrors:
+        blobs.pack_copies(replicas)
+    else:
+        blobs.take_copies(replicas)
 
 
 class _ReaderWithCopy:

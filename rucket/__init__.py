@@ -1,0 +1,1 @@
+"""Rucket, an S3-compatible object store. Each subpackage holds a layer or a subsystem."""

@@ -1,4 +1,4 @@
-"""``python -m rucket`` is the command ``rucket``."""
+"""Runs the ``rucket`` command line for ``python -m rucket``."""
 
 from __future__ import annotations
 

@@ -97,7 +97,7 @@ def permit_collected(entries: Iterable[LogEntry]) -> Permit:
 def permit_orphans(snapshot: Snapshot, blob_ids: Iterable[BlobId], abandoned_hlc: int) -> Permit:
     """Permits deleting the local data of orphaned blobs.
 
-    A blob qualifies if the index does not know it, and the `AbandonBlobs` command with the
+    A blob qualifies if it does not appear in the index, and the `AbandonBlobs` command with the
     timestamp `abandoned_hlc` lists it.
 
     This is safe because a snapshot that includes the `AbandonBlobs` command also includes every
@@ -122,7 +122,7 @@ def permit_uncommitted(snapshot: Snapshot, blob_ids: Iterable[BlobId]) -> Permit
 def permit_peer_request(current: Snapshot | None, blob_ids: Iterable[BlobId]) -> Permit:
     """Permits deleting the local data of blobs at the request of another node.
 
-    This is safe because the sender had a cluster-wide permit or has never published the ids.
+    This is safe because the sender had a cluster-wide permit or has never published the blob IDs.
 
     Args:
         current: a snapshot taken after a read barrier. Blobs that it references are kept. None if
@@ -144,8 +144,8 @@ def is_unknown(snapshot: Snapshot, blob_id: BlobId) -> bool:
 def remove_unpublished(blobs: DeviceBlobStore, blob_ids: Iterable[BlobId]) -> None:
     """Deletes new blobs whose write was cancelled or missed its quorum.
 
-    This is safe because the writer has not returned the ids, so no command can contain them. Only
-    the code that created the blobs may call this function.
+    This is safe because the writer has not returned the blob IDs, so no command can contain them.
+    Only the code that created the blobs may call this function.
     """
     for blob_id in blob_ids:
         blobs.delete(blob_id)

@@ -219,8 +219,9 @@ async def _locked(tasks: Tasks, target: BackupTarget) -> AsyncIterator[None]:
 
 @asynccontextmanager
 async def _garbage_held(settings: Settings, gateway: ServiceContext) -> AsyncIterator[None]:
-    """Prevents all nodes from deleting currently referenced blobs while the context is open. To do
-    so, this process publishes a garbage collection watermark.
+    """Prevents all nodes from deleting currently referenced blobs while the context is open.
+
+    To do so, this process publishes a garbage collection watermark.
     """
     name = f"backup-{gateway.random.token_bytes(8).hex()}"
     lease = WatermarkFile(OsDisk(), settings.storage.directory.leases, name)

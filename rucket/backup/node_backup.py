@@ -287,8 +287,9 @@ class _BlobCopier:
             self.progress("blobs", self.count, None)
 
     def _size_there(self, blob_id: BlobId) -> int | None:
-        """Returns the size of a blob that an earlier backup copied, and ensures that it is
-        durable.
+        """Returns the size of a blob that is already in the backup, or None if it must be copied.
+
+        An existing blob is synced unless it is known to be durable.
         """
         try:
             reader = self.target.open(blob_id)

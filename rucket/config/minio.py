@@ -109,7 +109,7 @@ class Translation:
 
 @dataclass(slots=True)
 class _Variables:
-    """The ``MINIO_*`` variables that have a value. Remembers which variables were read."""
+    """The ``MINIO_*`` variables that have a value. Tracks which variables were read."""
 
     values: dict[str, str]
     used: set[str] = field(default_factory=set)

@@ -94,10 +94,10 @@ def load_settings(
 
 
 def find_settings_file() -> Path | None:
-    """Returns the first settings file that exists in the usual places.
+    """Returns the first settings file that exists in the default locations.
 
     Raises:
-        PermissionError: the directory of the system's file cannot be searched.
+        PermissionError: the directory of the system-wide settings file is not accessible.
     """
     return next(filter(_is_there, SETTINGS_FILES), None)
 

@@ -36,7 +36,7 @@ def read_text(path: Path, *, size_bytes_max: int = TEXT_SIZE_BYTES_MAX) -> str:
     content = b""
     try:
         with path.open("rb") as file:
-            # Read in pieces, because a single read would allocate the maximum size.
+            # Read in chunks, because a single read would allocate the maximum size.
             while len(content) <= size_bytes_max and (piece := file.read(_PIECE_SIZE_BYTES)):
                 content += piece
     except OSError as error:

@@ -91,7 +91,7 @@ def run_child(order: ChildSpec, to_supervisor: int) -> ExitCode:
         if code is not ExitCode.OPERATING_ERROR:
             _notify(to_supervisor, REFUSED + b" ".join(str(error).encode().split()))
         return code
-    except Exception:  # noqa: BLE001 -- the outermost place of the process
+    except Exception:  # noqa: BLE001 -- the top-level handler of the process
         _log.critical("the process is exiting because of an unexpected error", exc_info=True)
         return ExitCode.OPERATING_ERROR
     _log.debug("ended", pid=os.getpid(), role=order.role)

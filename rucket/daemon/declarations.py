@@ -1,4 +1,4 @@
-"""Shares the declarations of a start, and their progress, between the processes of a server.
+"""Shares the ``[declare]`` settings, and whether they are applied, between server processes.
 
 The supervisor reads the declarations before it forks. The maintenance process applies them and
 sets a flag in shared memory, which the gateways report as part of their readiness. A process that
@@ -49,7 +49,7 @@ class StartupDeclarations:
     async def apply(
         self, gateway: ServiceContext, connect_regions: Callable[[], Mapping[str, RegionClient]]
     ) -> None:
-        """Applies the declarations unless this start has already applied them."""
+        """Applies the declarations unless they were already applied since the server started."""
         if self._state[0] == _APPLIED:
             return
 
@@ -67,7 +67,7 @@ class StartupDeclarations:
         """Keeps a single server from accepting connections until the declarations are applied.
 
         Most Compose files wait for liveness or for an open port, and not for readiness. A server
-        with peers does not wait, because applying may depend on them.
+        with peers does not wait, because applying the declarations may require the peers.
         """
         if settings.cluster.is_on or settings.geo.is_on:
             return

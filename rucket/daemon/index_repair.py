@@ -5,7 +5,7 @@
     scrubber      finds damage ──────────────────────────────> FOUND
     maintenance   a rebuild is possible, a restart is safe ──> REQUESTED, all processes stop
     server        rebuilds the index beside the old one ─────> REBUILT, all processes start
-    scrubber      checks the index at once: no damage ───────> the note is removed
+    scrubber      checks the index at once: no damage ───────> the state file is removed
                                             damage again ────> FAILED
 
 The state is stored in ``state/index-repair.json``. Only a complete check that finds no damage

@@ -56,8 +56,8 @@ def tune_memory() -> None:
 
     glibc is configured to keep freed memory. Imported modules are frozen, because the cyclic
     garbage collector would otherwise write to them and break copy-on-write sharing. The collector
-    also runs less often. It used to take an eighth of a gateway's time, although reference counting
-    frees almost all objects of a request.
+    also runs less often. With the default thresholds, it takes an eighth of a gateway's time,
+    although reference counting frees almost all objects of a request.
     """
     keep_freed_memory()
     gc.collect()
@@ -151,7 +151,7 @@ def _live(
         signal.pthread_sigmask(signal.SIG_SETMASK, signal_mask)
         close_descriptors_but({0, 1, 2, to_supervisor, held_descriptor})
         code = run_child(order, to_supervisor)
-    except BaseException:  # noqa: BLE001 -- the outermost place of the process
+    except BaseException:  # noqa: BLE001 -- the top-level handler of the process
         traceback.print_exc()
     finally:
         try:

@@ -436,8 +436,6 @@ def has_spread_replicas(devices: Iterable[DeviceBlobs]) -> bool:
 
     A node that does so also stores packed replicas in mirror files. The check therefore looks for
     an accessible device that has held a mirror file.
-
-    Such a node also packs replicas, so one of its accessible devices has had a mirror.
     """
     for device in devices:
         with suppress(DeviceError):

@@ -1,0 +1,1 @@
+"""Background jobs of the maintenance process, and the runner that schedules them."""

@@ -145,7 +145,7 @@ class AccessLogDelivery:
         for group, lines in by_day.items():
             _, enabled = self._gateway.index.read(partial(_find, name=group.bucket))
             if enabled is None or not _is_by_event(enabled):
-                group = group._replace(day="")  # noqa: PLW2901 - it is another one from here on
+                group = group._replace(day="")  # noqa: PLW2901 - merges all days
             merged[group] += lines
         return merged
 

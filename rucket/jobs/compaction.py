@@ -1,7 +1,7 @@
 """The rate-limited background job that compacts packed blobs.
 
 Each step performs a bounded amount of work in a worker thread and reports the bytes read and
-written. The pause after the step enforces the rate limit. After a complete pass, the job rests
+written. The pause after the step enforces the rate limit. After a complete pass, the job pauses
 before it starts the next pass.
 """
 

@@ -168,7 +168,7 @@ async def _remove(gateway: ServiceContext, permit: removal.Permit) -> int:
 
 
 async def remove_orphans(gateway: ServiceContext, candidates_max: int = CANDIDATES_MAX) -> int:
-    """Scans this node's blobs once and deletes the local copies of orphans.
+    """Scans this node's blobs once and deletes the local replicas of orphans.
 
     Nothing is deleted before cluster version 4, because older nodes would accept a late commit.
 

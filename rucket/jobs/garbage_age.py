@@ -1,7 +1,7 @@
 """Measures how long garbage has been waiting for its removal.
 
-Every node measures it from its own index, so the metric also rises when the leader's maintenance
-process is stuck or the garbage job is paused.
+Every node measures the age from its own index, so the metric also rises when the leader's
+maintenance process is stuck or the garbage job is paused.
 """
 
 from __future__ import annotations

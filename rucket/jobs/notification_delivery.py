@@ -85,7 +85,7 @@ class NotificationDelivery:
         self._refusal_logged_s = -math.inf
         self._records: Records | None = None
         self._waiting: deque[tuple[Notification, bool]] = deque()
-        self._finished = (0, 0)  # The place of the last notification that needs no retry.
+        self._finished = (0, 0)  # The position of the last notification that needs no retry.
 
     def job(self, poll_interval_s: float) -> Job:
         """Returns the delivery job."""

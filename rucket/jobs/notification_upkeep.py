@@ -65,7 +65,7 @@ class UndefinedSink:
 
 
 class NotificationUpkeep:
-    """Runs on the leader.
+    """Removes obsolete notification state and tracks undefined targets. Runs on the leader.
 
     Args:
         follow_undefined: Builds a delivery to an `UndefinedSink`, given the ID of a target.
@@ -115,7 +115,7 @@ class NotificationUpkeep:
         self._undefined.clear()
 
     async def _remove_saved_rules(self) -> None:
-        """Removes the saved rules that every target has passed."""
+        """Removes the saved rules that no target needs any more."""
         gateway = self._gateway
         with gateway.index.snapshot() as snapshot:
             page = saved_rules(snapshot, self._after, _NOTES_PER_STEP)
@@ -126,7 +126,7 @@ class NotificationUpkeep:
             applied, _ = applied_position(snapshot)
         self._after = page[-1][0] if len(page) == _NOTES_PER_STEP else b""
         if not self._defined <= positions.keys():
-            return  # A new target is about to record a position, which may be older than these.
+            return  # A new target is about to record a position, which may be the oldest.
         passed = min((each.sequence_number for each in positions.values()), default=applied)
         if notes := tuple(StreamNote(key, None) for key, until in page if until <= passed):
             command = NoteStream(new_commit_id(gateway), RULES_STREAM, None, notes)

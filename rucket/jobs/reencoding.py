@@ -213,7 +213,7 @@ class ReencodeJob:
         # Pausing for as long as the step took limits the job to a 50% duty cycle.
         if place is None:
             return self._gateway.clock.monotonic_s() - started_s
-        # If an exception interrupts the work on this place, a later scan tries it again.
+        # If an exception interrupts the work on this extent, a later scan tries it again.
         had_skipped, self._has_skipped = self._has_skipped, True
         if not await self._may_rewrite(place):
             return 0.0

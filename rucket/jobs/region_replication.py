@@ -4,7 +4,7 @@ The stream reads the applied log records after its position and deduplicates the
 sends the current state of those rows in batches. Once the other region has stored a batch durably,
 the position advances. The position is committed every second, so that a new leader can resume.
 
-If the response is WANTED, the version's data is sent in pieces in the background. If the response
+If the response is WANTED, the version's data is sent in chunks in the background. If the response
 is AHEAD, or the region is unreachable or refuses, the stream retries indefinitely.
 
 If there is no position yet or the log has been truncated past it, a full sync runs concurrently
@@ -559,7 +559,7 @@ class RegionStream:
         *,
         with_data: bool = True,
     ) -> None:
-        """Sends changes and waits until all have arrived or are being transferred in pieces.
+        """Sends changes and waits until all have arrived or are being transferred in chunks.
 
         Raises:
             _AheadError: The other region's clock has not yet reached the timestamp of a change.

@@ -305,7 +305,7 @@ class Scrubber:
 
     def _rest_s(self, cursor: ScrubCursor) -> float:
         age_s = (self._ports.clock.wall_ms() - cursor.cycle_started_ms) / _MS_PER_S
-        # If the clock was set back, the rest must not last longer than a cycle.
+        # If the clock was set back, the pause must not last longer than a cycle.
         return 0.0 if age_s < 0 else self._pace.cycle_s - age_s
 
     async def _move_on(self, before: ScrubCursor, portion: ScrubStepResult) -> None:

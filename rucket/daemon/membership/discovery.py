@@ -95,7 +95,7 @@ class DiscoveredCluster(ClusterSettings):
     def members(self) -> Members:
         if self._register is None:
             return super().members  # during validation
-        # An unreadable register is no reason to forget the addresses.
+        # If the registry is unreadable, keep the last known addresses.
         with suppress(OperatingError):
             self._last = self._register.read() or self._last
         return self._last

@@ -1,7 +1,7 @@
 """Tracks whether this node's index has caught up with the cluster.
 
 A returning node replays every state that the cluster went through in its absence. If it removed
-replicas based on such a stale state, it could assume that its peers hold copies while those peers
+replicas based on such a stale state, it could assume that its peers hold replicas while those peers
 assume the same about this node.
 """
 

@@ -102,7 +102,10 @@ class Monitor:
             await tasks.sleep(wait_s if is_due else _STARTUP_INTERVAL_S)
 
     def sample(self, devices: Sequence[DeviceView], *, is_due: bool = True) -> None:
-        """Updates the status, and also the history if a step has just ended. Blocks."""
+        """Updates the status, and also the history if a sampling interval has just ended.
+
+        Blocks.
+        """
         readings = Readings.collect([*self._sources, DeviceMetrics(lambda: devices)])
         now_ms, memory = self._gateway.clock.wall_ms(), self._memory
         totals = readings.traffic()

@@ -30,7 +30,7 @@ def build_request_queues(settings: Settings) -> list[RequestQueue]:
 def build_audit_deliveries(
     settings: Settings, gateway: ServiceContext, resources: JobResources
 ) -> list[AuditDelivery]:
-    """Builds a component for each audit sink that delivers the records of changes to that sink."""
+    """Builds an `AuditDelivery` for each audit sink, to send change records to the sink."""
     deliveries = []
     for name, sink in _sinks(settings).items():
         tasks = AsyncioTasks(1)

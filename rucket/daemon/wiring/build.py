@@ -167,8 +167,9 @@ class NodeParts:
     reserve: Reserve
 
     def install_snapshot(self) -> None:
-        """Installs a snapshot received from another node, if there is one, in place of the log and
-        the index. Call this before any other method. Blocks.
+        """Replaces the log and the index with a pending snapshot from another node, if any.
+
+        Call this before any other method. Blocks.
 
         Raises:
             CorruptionError: the snapshot is corrupt.

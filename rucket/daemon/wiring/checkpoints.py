@@ -35,7 +35,7 @@ class CheckpointEndedError(OperatingError):
 def _file_size_bytes(path: str) -> int:
     """Returns the size of a file, or 0 if it does not exist."""
     try:
-        return os.stat(path).st_size  # noqa: PTH116 -- as a string it came
+        return os.stat(path).st_size  # noqa: PTH116 -- the path is already a string
     except OSError:
         return 0
 

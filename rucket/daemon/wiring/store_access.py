@@ -26,7 +26,7 @@ _THREAD_COUNT: Final = 10
 @asynccontextmanager
 async def access_store(settings: Settings) -> AsyncIterator[tuple[Settings, ServiceContext]]:
     """Connects to the server on the configured data directory. Yields the server's effective
-    settings and a gateway to its store.
+    settings and a `ServiceContext` for its store.
 
     Raises:
         ConfigurationError: no server is running on the directory, or it runs as another user.

@@ -198,8 +198,8 @@ def idle_between(snapshot: Snapshot, first: int, last: int) -> frozenset[int]:
     applied, _ = applied_position(snapshot)
     if first < first_kept(applied, IDLE_COUNT_MIN) or last > applied:
         raise ValueError(
-            f"the outcomes of records {first} to {last} are not stored in the index, which is at "
-            f"record {applied}"
+            f"the index does not have the results of log records {first} to {last} (the last "
+            f"applied record is {applied})"
         )
     start, stop = idle_row(first)[0], idle_row(last)[0] + b"\0"
     rows = snapshot.scan(Table.OUTCOMES, start, stop, last - first + 1)

@@ -134,8 +134,8 @@ def quota_problems(snapshot: Snapshot, bucket: BucketInfo) -> list[str]:
         return []
     return [
         (
-            f"the bucket's quota (bytes, objects) is {expected}, but its counters enforce "
-            f"{enforced}. Set the quota again with rucket admin quota set"
+            f"the bucket's configured quota (bytes, objects) is {expected}, but the enforced quota "
+            f"is {enforced}. Set the quota again with `rucket admin quota set`"
         )
     ]
 

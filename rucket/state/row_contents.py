@@ -324,10 +324,17 @@ def _outcome_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
     except CorruptionError as error:
         return [error.detail]
     if position < sequence_number:
-        return [f"the index has applied only {position} records"]
+        return [
+            (
+                "this command result belongs to a log record that has not been applied (the index "
+                f"has applied only {position} records)"
+            )
+        ]
     count_min = OUTCOME_COUNT_MIN if isinstance(row.value, dict) else IDLE_COUNT_MIN
     if sequence_number < first_kept(position, count_min):
-        return ["the outcome is older than the retention window"]
+        return [
+            "this command result is older than the retention window and should have been deleted"
+        ]
     return []
 
 
@@ -339,7 +346,7 @@ def _owned_bucket_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
 
 def _unreferenced(snapshot: Snapshot, row: DecodedRow) -> list[str]:
     return [
-        f"blob {extent.blob_id.hex()} has no reference row"
+        f"blob {extent.blob_id.hex()} is in use but has no reference count"
         for extent in extents_of(row)
         if not rows.reference_count(snapshot, extent.blob_id)
     ]

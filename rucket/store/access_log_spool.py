@@ -93,7 +93,7 @@ class AccessLogWriter:
         file = self._disk.create_unnamed(self._directory)
         try:
             is_locked = file.try_lock()
-            assert is_locked, "no other process uses this file"
+            assert is_locked, "a newly created spool file cannot already be locked"
             file.link(posixpath.join(self._directory, f"{self._clock.wall_ms():015}-{unique}"))
         except BaseException:
             file.close()

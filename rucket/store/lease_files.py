@@ -72,7 +72,7 @@ class WatermarkFile:
         file = self._disk.create_unnamed(self._directory)
         try:
             is_locked = file.try_lock()
-            assert is_locked, "no other process uses this file"
+            assert is_locked, "a newly created watermark file cannot already be locked"
             file.write_at(0, [content])
             file.link(f"{self._directory}/{self._name}")
         except BaseException:

@@ -78,7 +78,7 @@ def load_checkpoint(
                 put_rows(transaction, last_rows)
         index.sync()  # Otherwise SQLite's WAL would grow to the size of the index.
         row_count += written
-        progress("rows of the checkpoint", row_count, checkpoint.row_count)
+        progress("checkpoint rows", row_count, checkpoint.row_count)
     with index.snapshot() as snapshot:
         shown = applied_position(snapshot)
     if shown != (checkpoint.position, checkpoint.hlc):
@@ -164,7 +164,7 @@ def replay_entries(
     def apply() -> int:
         with index.transaction() as transaction:
             apply_entries(waiting, transaction, recent)
-        progress("records of the log", waiting[-1].sequence_number, last)
+        progress("log records", waiting[-1].sequence_number, last)
         return waiting[-1].sequence_number
 
     for entries in batches:

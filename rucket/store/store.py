@@ -180,12 +180,12 @@ class Store:
             holds = f"ends with record {last}" if last >= first else "contains no records"
             shows = f"the index has applied record {applied}"
             repair = (
-                "run rucket repair accept-index to start a new log after the last record of the "
-                "index"
+                "run `rucket repair accept-index` to start a new log after the last record of "
+                "the index"
             )
             if applied < known:
                 shows = f"record {acknowledged} was acknowledged, and {shows}"
-                repair = "restore a backup, or see rucket rebuild-index --help"
+                repair = "restore a backup, or see `rucket rebuild-index --help`"
             raise CorruptionError(
                 "the log",
                 f"the log {holds}, but {shows}, so acknowledged records are lost. Nothing was "
@@ -196,7 +196,7 @@ class Store:
             raise CorruptionError(
                 "the index",
                 f"the index has applied record {applied}, but the log starts at record {first}. "
-                "Run rucket rebuild-index to rebuild the index from a checkpoint and the log",
+                "Run `rucket rebuild-index` to rebuild the index from a checkpoint and the log",
             )
 
     async def run(self) -> None:
@@ -260,7 +260,7 @@ class Store:
         try:
             command = decode_command(payload)
         except (MalformedCommandError, UnknownFormatError) as error:
-            done(CommandRefusedError(f"not a command: {error}"))
+            done(CommandRefusedError(f"the submitted payload is not a valid command: {error}"))
             return
         commit_id = command.commit_id
         if commit_id in self._unapplied_ids:
@@ -289,7 +289,8 @@ class Store:
         if self._reserve is not None and not self._reserve.has_free_space and stores(command):
             done(
                 StorageFullError(
-                    "the remaining space is reserved for deletions. Free up or add disk space"
+                    "the disk is almost full, and the remaining space is reserved for "
+                    "deletions. Free up or add disk space"
                 )
             )
             return

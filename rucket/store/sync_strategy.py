@@ -64,7 +64,7 @@ class SyncStrategy:
                     f"{2 * self.threshold_bytes} bytes plus the most recent write"
                 )
             case SyncMode.NEVER:
-                return "all writes since the index was last flushed, or more"
+                return "all writes since the index was last flushed, and possibly earlier writes"
 
 
 ALWAYS = SyncStrategy()

@@ -106,7 +106,10 @@ def owner_problems(snapshot: Snapshot, owner_id: str) -> list[str]:
     user = None if name is None else find_user(snapshot, name)
     derived = {*links_of_user(snapshot, user), *links_of_record(snapshot, owner_id)}
     return [
-        f"the lookup rows of {owner_id} differ from its entities in {link.relation} {link.target}"
+        (
+            f"the IAM lookup rows of user or record {owner_id} do not match its stored attributes "
+            f"(relation {link.relation}, target {link.target})"
+        )
         for link in sorted(derived.symmetric_difference(links.links_of(snapshot, owner_id)))
     ]
 
@@ -118,7 +121,11 @@ def link_row_problems(snapshot: Snapshot, key: Mapping[str, object], value: obje
         return owner_problems(snapshot, parts[0]) + links.missing_row_problems(snapshot, value)
     if isinstance(value, int):
         count = links.recount(snapshot, *parts)
-        return [] if count == value else [f"the count is {value}, but there are {count} links"]
+        return (
+            []
+            if count == value
+            else [f"the stored number of IAM links is {value}, but {count} links exist"]
+        )
     if Link(*parts) not in links.links_of(snapshot, str(value)):
-        return [f"the link is not among the links of {value}"]
+        return [f"this IAM link is missing from the link list of user or record {value}"]
     return []

@@ -190,7 +190,10 @@ def decode_link_row(key: bytes, value: bytes) -> tuple[dict[str, str], object]:
 def missing_row_problems(snapshot: Snapshot, links: Collection[Link]) -> list[str]:
     """Reports each link whose row or counter is missing."""
     return [
-        f"the lookup row or the count for {link.relation} {link.target} is missing"
+        (
+            f"an IAM lookup row or its counter is missing (relation {link.relation}, target "
+            f"{link.target})"
+        )
         for link in links
         if snapshot.get(Table.IAM_LINKS, link.row_key) is None
         or not _count_at(snapshot, link.count_key)

@@ -116,7 +116,7 @@ class _Writes:
 # --- Users
 def check_new_user(snapshot: Snapshot, user: User, root_created_hlc: int) -> None:
     """Checks that an IAM user may be created."""
-    assert user.iam is not None, "the caller has checked this"
+    assert user.iam is not None, "the user must be an IAM user"
     account_id = user.name.partition("/")[0]
     _require_account(snapshot, user.iam.root_id, root_created_hlc)
     if find_user(snapshot, user.name) is not None:
@@ -149,7 +149,7 @@ def check_user_deletion(snapshot: Snapshot, user: User) -> None:
     Unlike in AWS, group memberships do not prevent the deletion and are removed with the user. Ceph
     does the same, and its s3-tests rely on it.
     """
-    assert user.iam is not None, "the caller has checked this"
+    assert user.iam is not None, "the user must be an IAM user"
     keys = access_key_attribute(user.name)
     if snapshot.scan(Table.USER_ATTRIBUTES, keys, prefix_end(keys), 1):
         raise DeleteConflict("Cannot delete entity, must delete access keys first.")

@@ -198,7 +198,7 @@ def _with_free_attributes(user: User, transaction: Transaction) -> User:
         other_name = find_user_name(transaction, attribute, value)
         if other_name in (None, user.name):
             continue
-        assert other_name is not None, "the name was compared earlier"
+        assert other_name is not None, "the attribute must belong to another user"
         other = find_user(transaction, other_name)
         if attribute != "email" or other is None:
             continue  # Random IDs never collide between different users.

@@ -240,7 +240,10 @@ def user_row_problems(snapshot: Snapshot, user: User) -> list[str]:
     if not user.email:  # Another user may have had the address first.
         stored.pop(EMAIL.key(user.canonical_id), None)
     return [
-        f"it differs from its entity {USER_KINDS[key.kind].name} {key.name}".rstrip()
+        (
+            f"the user's row does not match the stored attribute {USER_KINDS[key.kind].name} "
+            f"{key.name}"
+        ).rstrip()
         for key in {**shown, **stored}
         if shown.get(key) != stored.get(key)
     ]

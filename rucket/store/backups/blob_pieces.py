@@ -93,7 +93,7 @@ def decode_piece(name: str, content: bytes) -> tuple[int, bytes]:
 
 def _read_header(name: str, content: bytes) -> int:
     if len(content) < _HEADER.size or not content.startswith(_MAGIC):
-        raise CorruptionError(name, "the file does not start with a valid blob piece header")
+        raise CorruptionError(name, "the backup data file does not start with a valid header")
     _, format_version, _, size_bytes = _HEADER.unpack_from(content)
     if format_version != PIECE_FORMAT_VERSION:
         raise unknown_format(name, format_version, [PIECE_FORMAT_VERSION])

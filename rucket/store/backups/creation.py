@@ -126,7 +126,8 @@ def _refuse_other_store(target: BackupTarget, store: str) -> None:
         with suppress(CorruptionError, FileNotFoundError):
             if read_backup(target, name).store != store:
                 raise BackupTargetError(
-                    "the target has backups of another store. Choose another directory or prefix"
+                    "the backup target already contains backups of a different Rucket "
+                    "deployment. Choose another directory or prefix"
                 )
             return
 
@@ -239,7 +240,7 @@ class _Transfer:
                 blob_id, reason = next(iter(self.problems.items()))
                 raise CorruptionError(
                     f"blob {blob_id}",
-                    f"{reason}. No backup was made. Run rucket verify to list the affected "
+                    f"{reason}. No backup was created. Run `rucket verify` to list the affected "
                     "objects, or use --skip-damaged to omit them",
                 )
 
@@ -250,7 +251,7 @@ class _Transfer:
             reader = await run(ports.blobs.open, blob_id)
         except (FileNotFoundError, CorruptionError) as error:
             is_missing = isinstance(error, FileNotFoundError)
-            return await self._give_up(blob_id, "it is missing" if is_missing else str(error))
+            return await self._give_up(blob_id, "the blob is missing" if is_missing else str(error))
         try:
             await ports.tasks.sleep(ports.wait_s(reader.size_bytes))
             count = await run(put_blob, ports.target, blob_id, reader)

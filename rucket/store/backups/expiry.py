@@ -68,7 +68,7 @@ def expire_backups(target: BackupTarget, keep: int, known: Collection[str]) -> E
     except OperatingError as error:
         expiry.problem = expiry.problem or str(error)
     except FileNotFoundError as error:
-        expiry.problem = f"{error} is listed, but cannot be read"
+        expiry.problem = f"the backup target lists a file that cannot be read: {error}"
     return expiry
 
 
@@ -79,7 +79,7 @@ def _expire(target: BackupTarget, keep: int, known: Collection[str], expiry: Exp
     # A backup that cannot be restored does not displace a backup that can.
     usable = [each for each in complete if each.name not in damaged][-keep:]
     if not usable:
-        raise BackupTargetError("every backup on the target is incomplete. Run rucket verify.")
+        raise BackupTargetError("every backup on the target is incomplete. Run `rucket verify`.")
     kept = {each.name for each in (*usable, *complete[-keep:])}
     expiry.damaged = sorted(damaged & kept)
     old = [each for each in complete if each.name not in kept]
@@ -146,8 +146,8 @@ def _read_manifests(
         ) from error
     if len({each.store for each in complete}) > 1:
         raise BackupTargetError(
-            "the target also contains backups of a different store. Use a separate directory or "
-            "prefix for each store."
+            "the backup target also contains backups of a different Rucket deployment. Use a "
+            "separate directory or prefix for each deployment."
         )
     return complete, unfinished
 

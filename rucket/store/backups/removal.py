@@ -57,7 +57,7 @@ def remove_from_target(
     elif name in retained:
         reason = "a retained backup references it"
     elif name not in retired:
-        reason = "it is not known to belong to a retired backup"
+        reason = "the file is not known to belong to an expired backup"
     else:
         target.remove(name)
         return

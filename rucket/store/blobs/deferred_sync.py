@@ -153,7 +153,7 @@ class DeferredSync:
     def _check(self) -> None:
         if self._failure is not None:
             cause = self._failure.__cause__ or self._failure
-            raise DeviceError(f"a sync has failed: {self._failure}") from cause
+            raise DeviceError(f"syncing blobs to disk failed: {self._failure}") from cause
 
     def _count(self, size_bytes: int, blob_count: int = 1) -> tuple[bool, bool]:
         """Records a write. Returns whether a sync is due, and whether to start a sync thread."""

@@ -264,7 +264,7 @@ class _Preparation:
                 if device.use is not DeviceUse.REMOVED
             )
             raise DataDirectoryError(
-                f"all devices are lost: {names}. Mount them and restart the server"
+                f"all storage devices are unavailable: {names}. Mount them and restart the server"
             )
         highest = max([0, *self._known]) + sum(not self._has_number_0(path) for path in new)
         if highest > DEVICE_NUMBER_MAX:

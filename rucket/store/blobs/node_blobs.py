@@ -502,8 +502,8 @@ class NodeBlobs(Blobs):
         if full is not None:
             raise full
         raise DeviceUnavailableError(
-            f"no device can store a replica of blob {blob_id.hex()}: all devices of this node are "
-            "failed, lost or draining"
+            f"no device can store a replica of blob {blob_id.hex()}: every device of this node "
+            "has failed, is missing or is being drained"
         )
 
     def _write_order(self, blob_id: BlobId) -> Iterator[int]:
@@ -579,8 +579,8 @@ class NodeBlobs(Blobs):
         if full is not None:
             raise full
         raise DeviceUnavailableError(
-            f"no device can store blobs of {what}: all devices are failed or lost. Repair or "
-            "replace a device and restart the server"
+            f"cannot store new blobs ({what}): all suitable devices have failed or are missing. "
+            "Repair or replace a device and restart the server"
         )
 
     def _candidates(self, numbers: set[int]) -> list[Candidate]:

@@ -135,7 +135,7 @@ def decode_frame_header(data: bytes, name: str) -> FrameHeader | None:
     if data.startswith(_TRAILER_MAGIC):
         return None
     if len(data) < FRAME_HEADER_SIZE_BYTES or not data.startswith(_FRAME_MAGIC):
-        raise CorruptionError(name, "an expected frame is missing")
+        raise CorruptionError(name, "a checkpoint frame header is missing or damaged")
     _, size_bytes, row_count, chain = _FRAME.unpack_from(data)
     (crc,) = _CRC.unpack_from(data, _FRAME.size)
     return FrameHeader(size_bytes, row_count, chain, crc, crc32c(data[: _FRAME.size]))

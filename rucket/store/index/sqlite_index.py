@@ -175,7 +175,7 @@ class SqliteIndexReader(IndexReader):
         """
         try:
             problems = [
-                f"t{table} has a key of a non-binary type, which lookups cannot find"
+                f"index table t{table} has a key of a non-binary type, which lookups cannot find"
                 for table in Table
                 if self._connection.execute(_BEFORE_BYTES[table]).get is not None
             ]
@@ -200,7 +200,10 @@ class SqliteIndexReader(IndexReader):
         if count == named_count:
             return []
         return [
-            f"there are {count} separately stored attachments, but the rows reference {named_count}"
+            (
+                f"the index's attachments table has {count} entries, but index rows reference "
+                f"{named_count}"
+            )
         ]
 
     @override

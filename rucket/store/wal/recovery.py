@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
     from rucket.store.wal.frame import CheckedFrame, Frame, SegmentHeader
 
-_ADVICE = "run rucket repair log to see which records can be kept"
+_ADVICE = "run `rucket repair log` to see which records can be kept"
 
 
 class SegmentEnd(NamedTuple):
@@ -149,5 +149,6 @@ def check_succession(names: Sequence[str], headers: Sequence[SegmentHeader]) -> 
     for name, header, successor in zip(names, headers, headers[1:], strict=False):
         if successor.segment_number != header.segment_number + 1:
             raise CorruptionError(
-                name, f"the following segment {header.segment_number + 1} is missing; {_ADVICE}"
+                name,
+                f"the next log segment (number {header.segment_number + 1}) is missing; {_ADVICE}",
             )

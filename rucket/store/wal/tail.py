@@ -71,7 +71,7 @@ class LogTail:
             UnknownFormatError: The WAL was written by a newer version of Rucket.
             DeviceError: The device cannot be read.
         """
-        assert after < last, "there is nothing to read"
+        assert after < last, "the requested range of log records must not be empty"
         segment = self._segment
         if segment is None or segment.last_sequence_number != after:
             self.close()
@@ -106,7 +106,9 @@ class LogTail:
         """Opens the segment that contains the record following `after`."""
         names = segment_names(self._disk, self._directory)
         if not names:
-            raise CorruptionError(self._directory, "there is no log")
+            raise CorruptionError(
+                self._directory, "the directory contains no write-ahead log segments"
+            )
         first = 0
         for name in reversed(names):
             try:

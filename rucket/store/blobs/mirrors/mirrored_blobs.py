@@ -245,7 +245,7 @@ class MirrorReader:
             return self._blocks.read(offset, size_bytes)
         except CorruptionError as error:
             mirror, at = self._mirror, self._offset_bytes
-            assert mirror is not None, "the reader is open"
+            assert mirror is not None, "the mirror reader must be open"
             record = read_record(mirror.file, mirror.segment_id, at, mirror.path)
             if record is None or record.header != self._header:
                 raise DeviceUnavailableError(

@@ -24,7 +24,7 @@ class _Group:
 
     def __init__(self, done: Signal) -> None:
         self.done = done
-        self.error: OperatingError | None = DeviceError("the sync was interrupted")
+        self.error: OperatingError | None = DeviceError("the disk sync was interrupted")
 
 
 class GroupSync:
@@ -70,7 +70,7 @@ class GroupSync:
                 self._gathering = None
             try:
                 if self.has_failed:
-                    group.error = DeviceError("an earlier sync failed")
+                    group.error = DeviceError("an earlier sync of this file failed")
                 else:
                     self._file.sync_data()
                     group.error = None

@@ -156,7 +156,7 @@ class SegmentSurvey:
         birth = birth_of(header.blob_id)
         if not isinstance(birth, PackedOrigin):
             contents.damages.append(
-                f"the record at {place.offset_bytes} does not have a valid packed blob ID"
+                f"the record at offset {place.offset_bytes} does not have a valid packed blob ID"
             )
             return
         record = KnownRecord(place, birth, header)

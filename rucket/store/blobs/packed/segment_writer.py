@@ -207,7 +207,8 @@ class SegmentWriter:
         try:
             spare = self._make(0)
         except (OperatingError, FileNotFoundError) as error:  # Not found: the device is gone.
-            _logger.debug("no spare segment: %s", error)  # The next writer will report the error.
+            # The next writer will report the error.
+            _logger.debug("cannot preallocate a spare segment file: %s", error)
         with self._lock:
             self._is_making_spare = False
             if self._is_closed:
@@ -231,7 +232,7 @@ class SegmentWriter:
         file = self._ports.disk.create_unnamed(directory)
         try:
             is_locked = file.try_lock()
-            assert is_locked, "no other process uses the new file"
+            assert is_locked, "a newly created segment file cannot already be locked"
             file.allocate(size_bytes)
             file.write_at(
                 0, [encode_segment_header(SegmentHeader(self._device_number, segment_id))]

@@ -201,8 +201,9 @@ def _dump(index_path: str, scratch: str, has_backups: bool) -> CheckpointFile:  
             )
         if has_backups and not snapshot.scan(Table.BUCKETS, b"", None, 1):
             raise BackupTargetError(
-                "no backup was created, because this store has no buckets although the target "
-                "contains earlier backups of it. Restore a backup or choose another target"
+                "no backup was created, because this store has no buckets. The target contains "
+                "earlier backups, so the store may have lost its data. Restore a backup or "
+                "choose another target"
             )
         return write_checkpoint(OsDisk(), scratch, snapshot)
 
@@ -235,7 +236,7 @@ async def _garbage_held(settings: Settings, gateway: ServiceContext) -> AsyncIte
                 lease.publish(watermark_hlc)
 
     lease.publish(watermark_hlc)
-    publishing = gateway.tasks.spawn(publish_often(), "floor of a backup")
+    publishing = gateway.tasks.spawn(publish_often(), "backup watermark")
     try:
         yield
     finally:
@@ -285,7 +286,7 @@ def choose_backup(target: BackupTarget, name: str) -> ClusterBackup:
         raise ConfigurationError("there is no complete backup")
     if name and name not in names:
         raise ConfigurationError(
-            f"there is no backup {name}. Available backups: {', '.join(names)}"
+            f"there is no backup named {name}. Available backups: {', '.join(names)}"
         )
     return read_backup(target, name or names[-1])
 

@@ -319,7 +319,7 @@ class _BlobCopier:
                 self.missing.append(blob_id.hex())
             else:
                 is_lost = isinstance(error, DeviceUnavailableError)
-                self._miss(blob_id, str(error) if is_lost else "it is missing")
+                self._miss(blob_id, str(error) if is_lost else "the blob is missing")
             return None
         except (CorruptionError, DeviceError) as error:
             self._miss(blob_id, str(error))

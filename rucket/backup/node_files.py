@@ -65,7 +65,7 @@ def read_backup_file(disk: Disk, directory: str, name: str, check: int) -> bytes
     coming = _read(disk, _coming(path, check))
     if coming is not None and crc32c(coming) == check:
         return coming
-    raise CorruptionError(path, "it is missing" if found is None else "checksum mismatch")
+    raise CorruptionError(path, "the file is missing" if found is None else "checksum mismatch")
 
 
 def write_small_files(disk: Disk, directory: str, files: Mapping[str, bytes]) -> dict[str, int]:

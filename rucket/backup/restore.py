@@ -54,8 +54,8 @@ def _manifest_of(disk: Disk, source: Path) -> BackupManifest:
         return read_manifest(disk, str(source))
     except FileNotFoundError as error:
         raise ConfigurationError(
-            f"{source} has no {MANIFEST_NAME}: it is not a backup, or the backup was never "
-            "completed"
+            f"{source} has no {MANIFEST_NAME}: the directory is not a backup, or the backup was "
+            "never completed"
         ) from error
 
 
@@ -192,7 +192,7 @@ def verify_backup(source: Path, progress: Progress, disk: Disk | None = None) ->
         verify_checkpoint(disk, path)
         blob_ids = list(named_blobs(disk, path))
     except FileNotFoundError:
-        report.add(Area.CHECKPOINTS, manifest.checkpoint, "it is missing")
+        report.add(Area.CHECKPOINTS, manifest.checkpoint, "the file is missing")
         return report
     except (CorruptionError, UnknownFormatError) as error:
         report.add(Area.CHECKPOINTS, manifest.checkpoint, str(error))
@@ -229,7 +229,7 @@ def _verify_blobs(
                 with closing(blobs.open(blob_id)) as reader:
                     verify_blob(reader, 0, reader.size_bytes)
         except FileNotFoundError:
-            report.add(Area.BLOBS, what, "it is missing")
+            report.add(Area.BLOBS, what, "the blob is missing")
         except (CorruptionError, UnknownFormatError) as error:
             report.add(Area.BLOBS, what, str(error))
         progress("blobs", done, len(blob_ids))

@@ -73,7 +73,7 @@ class ConfiguredBackups(Backups):
         _logger.info("backup %s: %d blobs were copied", backup.name, backup.blob_count)
         if made.problems:
             _logger.error(
-                "backup %s skipped %d unreadable blobs: run rucket verify",
+                "backup %s skipped %d unreadable blobs: run `rucket verify`",
                 backup.name,
                 len(made.problems),
             )

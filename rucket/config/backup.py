@@ -30,10 +30,11 @@ def check_place(place: str) -> str:
     if place.startswith(S3_SCHEME):
         if _S3_PLACE.fullmatch(place) is None or "//" in place.removeprefix(S3_SCHEME):
             raise ValueError(
-                "expected s3://BUCKET/PREFIX, where the prefix contains only A-Z a-z 0-9 . _ - /"
+                "invalid backup target: expected s3://BUCKET/PREFIX, where the prefix contains "
+                "only A-Z a-z 0-9 . _ - /"
             )
     elif place and not place.startswith("/"):
-        raise ValueError("expected an absolute path or s3://BUCKET/PREFIX")
+        raise ValueError("invalid backup target: expected an absolute path or s3://BUCKET/PREFIX")
     return place
 
 

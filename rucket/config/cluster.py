@@ -55,7 +55,8 @@ def _member(text: str) -> str:
     name, equals, address = text.partition("=")
     if not equals or not name:
         raise ValueError(
-            f"{text!r} must have the form NAME=HOST:PORT. Use a value such as node-1=10.0.0.1:9002"
+            f"the peer {text!r} must have the form NAME=HOST:PORT. Use a value such as "
+            "node-1=10.0.0.1:9002"
         )
     return f"{_name(name)}={parse_member_address(address)}"
 
@@ -176,8 +177,8 @@ class ClusterSettings(Section):
             )
         if isinstance(parse_source(self.discover), Ec2Source) and not self.ec2.url:
             raise ValueError(
-                f"discover = {self.discover!r} needs [cluster.ec2]. Add that section, and set "
-                "url, access_key and secret_key in it"
+                f"discover = {self.discover!r} needs [cluster.ec2]. Add that section with the "
+                "settings `url`, `access_key` and `secret_key`"
             )
         return self
 
@@ -202,8 +203,8 @@ class ClusterSettings(Section):
         for (first, address), (second, other) in combinations(self.members.items(), 2):
             if share_a_port(address, other):
                 raise ValueError(
-                    f"{first} at {address} and {second} at {other} would use the same port, "
-                    "because each node uses two consecutive ports"
+                    f"node {first} at {address} and node {second} at {other} would use the same "
+                    "port, because each node uses two consecutive ports"
                 )
         if not NODE_COUNT_MIN <= len(names) <= NODE_COUNT_MAX:
             raise ValueError(

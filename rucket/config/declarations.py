@@ -194,7 +194,7 @@ def _lifecycle(document: dict[str, Any], settings: Settings) -> bytes:
     if not 1 <= len(rules) <= checks.LIFECYCLE_RULES_MAX:
         raise ValueError(f"`Rules` must contain 1 to {checks.LIFECYCLE_RULES_MAX} rules")
     if len({rule.id for rule in rules}) < len(rules):
-        raise ValueError("two rules have the same ID")
+        raise ValueError("two lifecycle rules have the same ID")
     stored = kinds.StoredLifecycle(
         rule=tuple(rules), transition_default_minimum_object_size="all_storage_classes_128K"
     )

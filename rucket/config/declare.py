@@ -46,7 +46,8 @@ def _bucket_name(text: str) -> str:
 def _user_name(text: str) -> str:
     if SHORT_NAME.fullmatch(text) is None:
         raise ValueError(
-            f"{text!r} is not a user name. Use 1 to 64 characters from A-Z a-z 0-9 _ + = , . @ -"
+            f"{text!r} is not a valid user name. Use 1 to 64 characters from A-Z a-z 0-9 _ + = , "
+            ". @ -"
         )
     return text
 

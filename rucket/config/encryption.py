@@ -68,8 +68,9 @@ class EncryptionSettings(Section):
             name, _, digits = key.get_secret_value().rpartition(":")
             if _KMS_KEY_NAME.fullmatch(name) is None or _MASTER_KEY.fullmatch(digits) is None:
                 raise ValueError(
-                    "a KMS key must have the form NAME:KEY. NAME may contain letters, digits, -, "
-                    "_ and /. KEY must be 64 hexadecimal digits (openssl rand -hex 32)"
+                    "a KMS key must have the form NAME:KEY. NAME may contain letters, digits, "
+                    "-, _ and /. KEY must be 64 hexadecimal digits. Generate a key with "
+                    "`openssl rand -hex 32`"
                 )
             names.append(name)
         if len(set(names)) < len(names):
@@ -99,8 +100,9 @@ class EncryptionSettings(Section):
                 raise ValueError("previous_keys requires a master_key")
             if self.enabled:
                 raise ValueError(
-                    "enabling encryption requires a master_key (openssl rand -hex 32) or a "
-                    "key_file. Keep a copy of the key, because objects cannot be read without it"
+                    "enabling encryption requires a master_key or a key_file. Generate a key "
+                    "with `openssl rand -hex 32`. Keep a copy of the key, because objects "
+                    "cannot be read without it"
                 )
         return self
 
@@ -144,7 +146,9 @@ class EncryptionSettings(Section):
 
 def _checked(key: SecretStr) -> SecretStr:
     if _MASTER_KEY.fullmatch(key.get_secret_value()) is None:
-        raise ValueError("a master key must be 64 hexadecimal digits (openssl rand -hex 32)")
+        raise ValueError(
+            "a master key must be 64 hexadecimal digits. Generate a key with `openssl rand -hex 32`"
+        )
     return key
 
 
@@ -161,16 +165,16 @@ def _read_key_file(path: Path) -> list[str]:
     if mode & _OTHERS:
         raise ConfigurationError(
             f"storage.encryption.key_file: {path} has mode {stat.S_IMODE(mode):04o}, which is "
-            "too permissive. Only the file's owner may have write access, and only the owner and "
-            "group may have read access. Run chmod 600, or set defaultMode: 0400 for a "
-            "Kubernetes secret"
+            "too permissive. Only the file's owner may have write access, and only the owner "
+            "and group may have read access. Run `chmod 600` on the file, or set `defaultMode: "
+            "0400` for a Kubernetes secret"
         )
     lines = [line.partition("#")[0].strip() for line in text.splitlines()]
     keys = [line for line in lines if line]
     if not keys or not all(map(_MASTER_KEY.fullmatch, keys)):
         raise ConfigurationError(
             f"storage.encryption.key_file: {path} must contain one key per line, with the active "
-            "key first. A key is 64 hexadecimal digits (openssl rand -hex 32), and # starts a "
+            "key first. A key is 64 hexadecimal digits (`openssl rand -hex 32`), and # starts a "
             "comment"
         )
     return keys

@@ -47,5 +47,5 @@ class EventSettings(Section):
     @model_validator(mode="after")
     def _check_sink(self) -> EventSettings:
         if self.sink == "webhook" and not self.url.get_secret_value():
-            raise ValueError("events.sink = webhook needs events.url")
+            raise ValueError('events.url must be set when events.sink is "webhook"')
         return self

@@ -23,7 +23,7 @@ def _region(text: str) -> str:
     name, equals, address = text.partition("=")
     if not equals or REGION_NAME.fullmatch(name) is None:
         raise ValueError(
-            f"{text!r} must have the form REGION=HOST:PORT. Use a value such as "
+            f"the region entry {text!r} must have the form REGION=HOST:PORT. Use a value such as "
             "us-east-1=10.0.0.1:9004"
         )
     return f"{name}={parse_bind_address(address)}"
@@ -67,7 +67,7 @@ class GeoSettings(Section):
                 "`secret` is missing. Regions need this setting to authenticate each other"
             )
         if len(self.addresses) > REGION_COUNT_MAX:
-            raise ValueError(f"`regions` may have at most {REGION_COUNT_MAX} entries")
+            raise ValueError(f"`regions` may list at most {REGION_COUNT_MAX} regions")
         if len({place.partition("=")[2] for place in self.regions}) < len(self.regions):
             raise ValueError("two entries in `regions` have the same address")
         return self
@@ -100,7 +100,7 @@ class GeoSettings(Section):
             return f"server.region is {own_region!r}, but must be a name from geo.regions: {names}"
         if len(own) > 1 and not self.bind:
             return (
-                f"geo.bind is missing: region {own_region} has {len(own)} nodes, so set it to "
-                "this node's address"
+                f"geo.bind is missing: region {own_region} has {len(own)} nodes, so geo.bind "
+                "must be set to this node's address"
             )
         return ""

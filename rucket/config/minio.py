@@ -297,8 +297,8 @@ def _check_directories(settings: Settings) -> None:
             owner = f"{os.geteuid()}:{os.getegid()}"
             raise DataDirectoryError(
                 f"user {owner} cannot write to {path}. Unlike MinIO's image, Rucket's image does "
-                f"not run as root. Mount a named volume at /data, run chown -R {owner} on the "
-                'mounted directory, or add user: "0:0" to the service'
+                f"not run as root. Mount a named volume at /data, run `chown -R {owner}` on the "
+                'mounted directory, or add `user: "0:0"` to the service'
             )
 
 

@@ -266,7 +266,7 @@ class AmqpTargetSettings(TargetSettings):
                 "name of a queue"
             )
         if self.exchange_type and not self.exchange:
-            raise ValueError("exchange_type needs exchange")
+            raise ValueError("`exchange_type` can be used only if `exchange` is set")
         return self
 
 

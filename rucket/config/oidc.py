@@ -13,8 +13,9 @@ from rucket.net.issuer_client import HttpKeySource, IssuerClient, is_protected_u
 from rucket.ports.issuers import Issuer
 
 _URL_ADVICE: Final = (
-    "expected a URL such as https://login.example.com, without a user name. http is allowed only "
-    "on this machine, because anyone on the network could replace the issuer's keys"
+    "expected a URL such as https://login.example.com, without a user name. Plain HTTP is "
+    "allowed only for an issuer on this machine, because anyone on the network could replace "
+    "the issuer's keys"
 )
 
 

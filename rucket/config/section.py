@@ -35,8 +35,8 @@ class Section(BaseModel):
 def _check_length(secret: SecretStr) -> SecretStr:
     if len(secret) < _SECRET_LENGTH_MIN:
         raise ValueError(
-            f"the secret has {len(secret)} characters, but needs at least {_SECRET_LENGTH_MIN} "
-            "(openssl rand -hex 32)"
+            f"the secret has {len(secret)} characters, but needs at least {_SECRET_LENGTH_MIN}. "
+            "Generate a secret with `openssl rand -hex 32`"
         )
     return secret
 
@@ -55,7 +55,7 @@ def _check_peer_keys(keys: tuple[SecretStr, ...]) -> tuple[SecretStr, ...]:
         if len(key) < _SECRET_LENGTH_MIN and key.get_secret_value() != NO_PEER_KEY:
             raise ValueError(
                 f"key {number} has {len(key)} characters, but must have at least "
-                f"{_SECRET_LENGTH_MIN} (generate a key with openssl rand -hex 32). The only "
+                f"{_SECRET_LENGTH_MIN} (generate a key with `openssl rand -hex 32`). The only "
                 f'exception is the special value "{NO_PEER_KEY}"'
             )
     return keys

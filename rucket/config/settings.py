@@ -120,7 +120,8 @@ def _public_url(text: str) -> str:
 def _user_name(text: str) -> str:
     if _USER_NAME.fullmatch(text) is None:
         raise ValueError(
-            f"{text!r} is not a user name. Use 1 to 64 characters from A-Z a-z 0-9 _ + = , . @ -"
+            f"{text!r} is not a valid user name. Use 1 to 64 characters from A-Z a-z 0-9 _ + = , "
+            ". @ -"
         )
     return text
 
@@ -129,7 +130,7 @@ def _access_key_id(text: str) -> str:
     if _ACCESS_KEY_ID.fullmatch(text) is None:
         # Do not echo the value, because users sometimes swap the access key and the secret.
         raise ValueError(
-            "this is not an access key. Use 3 to 128 characters from A-Z a-z 0-9 _ . -"
+            "the value is not a valid access key. Use 3 to 128 characters from A-Z a-z 0-9 _ . -"
         )
     return text
 
@@ -156,7 +157,10 @@ def _canonical_id(text: str) -> str:
 
 def _sealing_key(key: SecretStr) -> SecretStr:
     if _SEALING_KEY.fullmatch(key.get_secret_value()) is None:
-        raise ValueError("a sealing key must be 64 hexadecimal digits (openssl rand -hex 32)")
+        raise ValueError(
+            "a sealing key must be 64 hexadecimal digits. Generate a key with `openssl rand "
+            "-hex 32`"
+        )
     return key
 
 
@@ -530,7 +534,7 @@ class Settings(BaseSettings):
         if not self.cluster.is_on:
             return self
         if not self.storage.sync.is_always:
-            raise ValueError("storage.sync is not supported in a cluster: remove it")
+            raise ValueError("storage.sync is not supported in a cluster: remove the setting")
         return self
 
     @model_validator(mode="after")
@@ -550,8 +554,8 @@ class Settings(BaseSettings):
         for name, other in taken.items():
             if address.overlaps(other):
                 raise ValueError(
-                    f"{name} conflicts with the geo.regions entry for {region}, because both use "
-                    f"port {address.port}"
+                    f"{name} conflicts with the geo.regions entry for region {region}, because "
+                    f"both use port {address.port}"
                 )
         return self
 

@@ -14,8 +14,9 @@ from rucket.config.section import Section
 from rucket.net.vault_transit import VaultTarget, VaultTransit
 
 _URL_ADVICE: Final = (
-    "expected a URL such as https://vault.example.com:8200, without a user name or query. http "
-    "is allowed only on this machine, because keys would cross the network unencrypted"
+    "expected a URL such as https://vault.example.com:8200, without a user name or query. Plain "
+    "HTTP is allowed only for a server on this machine, because keys would otherwise cross the "
+    "network unencrypted"
 )
 _KEY_NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,255}")
 _MOUNT: Final = re.compile(r"[A-Za-z0-9_-]+(/[A-Za-z0-9_-]+)*")

@@ -110,7 +110,10 @@ class IndexRepair:
         except OperatingError as error:
             return f"the repair cannot be scheduled: {error}"
         if is_repeated:
-            return f"an automatic rebuild did not repair the index and is not repeated. {_MANUAL}"
+            return (
+                "an automatic rebuild did not repair the index and will not be attempted again. "
+                f"{_MANUAL}"
+            )
         return "the index will be rebuilt automatically"
 
     def report_clean(self) -> None:
@@ -157,7 +160,7 @@ class IndexRepair:
     def _obstacle_on_disk(self) -> str:
         size_bytes = Path(self._directory.index).stat().st_size
         if self._disk.free_bytes(posixpath.dirname(self._directory.index)) < size_bytes:
-            return f"it needs {size_bytes} bytes of free space in {self._directory.root}"
+            return f"the rebuild needs {size_bytes} bytes of free space in {self._directory.root}"
         if self._can_be_refilled() or can_build_index(self._directory, self._disk):
             return ""
         return f"the write-ahead log or the checkpoints are damaged too. {_MANUAL}"

@@ -143,8 +143,8 @@ async def _await_majority(
                 "%s. Nothing was changed. This node is waiting to restore its metadata from the "
                 "cluster. The restore requires a majority of the voters to be running with "
                 "intact data (running now: %s). Start the remaining nodes. If too many are "
-                "damaged or permanently lost, run rucket verify on each node and repair the node "
-                "with the most data",
+                "damaged or permanently lost, run `rucket verify` on each node and repair the "
+                "node with the most data",
                 damage,
                 there,
             )

@@ -77,7 +77,7 @@ class RenewedCertificate:
         except ConfigurationError as error:
             if state != self._refused_state:
                 _log.warning(
-                    "the previous certificate stays in use",
+                    "cannot load the new TLS certificate, so the previous certificate stays in use",
                     reason=str(error),
                 )
             self._refused_state = state

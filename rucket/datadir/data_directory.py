@@ -199,8 +199,8 @@ class DataDirectory:
         if not identity.made_for:
             _logger.warning(
                 "upgrading the data directory %s from format %d to %d. Earlier versions of "
-                "Rucket will refuse to open it. To roll back, run rucket restore with a backup "
-                "created by the earlier version",
+                "Rucket will refuse to open it. To roll back, run `rucket restore` with a "
+                "backup created by the earlier version",
                 self.root,
                 identity.format_version,
                 format_version,
@@ -276,11 +276,11 @@ class DataDirectory:
     def _refuse_other_key(self, key: bytes, shared: bytes | None) -> None:
         if shared is not None and key != shared:
             raise ConfigurationError(
-                f"the sealing key of this node, {self._sealing_key}, does not match the cluster's "
-                "key. Check that cluster.secret is the same as on the other nodes. A former "
-                "standalone server has its own key. If that server is empty, give it a new "
-                "data_dir. Otherwise, set auth.sealing_key on all nodes to the output of: xxd -p "
-                f"-c 32 {self._sealing_key}"
+                f"the sealing key of this node, {self._sealing_key}, does not match the "
+                "cluster's key. Check that cluster.secret is the same as on the other nodes. A "
+                "former standalone server has its own key. If that server is empty, give it a "
+                "new data_dir. Otherwise, set auth.sealing_key on all nodes to the output of "
+                f"`xxd -p -c 32 {self._sealing_key}`"
             )
 
     def read_sealing_key(self) -> bytes:
@@ -301,7 +301,7 @@ class DataDirectory:
         if posixpath.basename(self.repaired_log) in names and "wal" not in names:
             raise DataDirectoryError(
                 f"a repair of the log in {self.root} was interrupted before the new log was in "
-                f"place: run rucket repair log -d {self.root} --yes to finish it"
+                f"place: run `rucket repair log -d {self.root} --yes` to finish the repair"
             )
 
     def _refuse_foreign_data(self, names: Sequence[str]) -> None:

@@ -155,8 +155,8 @@ def refuse_missing_mount(
     if missing is not None:
         raise DataDirectoryError(
             f"{missing.path} is declared in {missing.file} but is not mounted. Writing to {path} "
-            f"({setting}) would fill the underlying disk. Mount the file system "
-            f"({missing.remedy}), or remove it from {missing.file}"
+            f"({setting}) would fill the underlying disk. Mount the file system with "
+            f"`{missing.remedy}`, or remove its entry from {missing.file}"
         )
 
 

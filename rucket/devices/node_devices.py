@@ -99,8 +99,8 @@ def prepare_node_devices(storage: StorageSettings) -> None:
         if str(device.path) not in paths:
             _logger.warning(
                 "storage.devices lists %s, but that path is ignored because its device was "
-                "declared lost (`rucket admin device forget`). Remove it from storage.devices, "
-                "or mount another disk there",
+                "declared lost (`rucket admin device forget`). Remove the path from "
+                "storage.devices, or mount another disk at that path",
                 device.path,
             )
     node = DeviceOwner(

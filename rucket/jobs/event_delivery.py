@@ -143,8 +143,8 @@ class EventDelivery:
         before, last = sorted((error.after, next_record - 1))
         self._observer.lost(last - before)
         _logger.error(
-            "events of records %d to %d are LOST, because the delivery backlog exceeded the log "
-            "retention limit (events.backlog_bytes_max). Delivery continues with record %d",
+            "events of log records %d to %d are LOST, because the delivery backlog exceeded the "
+            "log retention limit (events.backlog_bytes_max). Delivery continues with record %d",
             before + 1,
             last,
             next_record,

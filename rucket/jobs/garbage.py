@@ -140,7 +140,9 @@ class GarbageCollector:
             for key, value in rows:
                 row = decode_row(Table.GARBAGE, key, value)
                 if problems := row_problems(snapshot, Table.GARBAGE, row):
-                    raise CorruptionError(f"the garbage {key.hex()}", problems[0])
+                    raise CorruptionError(
+                        f"the garbage list entry for blob {key.hex()}", problems[0]
+                    )
             listed = (BlobId(key) for key, _ in rows)
             permit = removal.permit_garbage(snapshot, listed, self._horizon_hlc)
         removed = await _remove(self._gateway, permit) if permit.blob_ids else 0
@@ -158,7 +160,7 @@ async def _remove(gateway: ServiceContext, permit: removal.Permit) -> int:
         try:
             await gateway.tasks.result_of(device, deleting)
         except DeviceUnavailableError as error:
-            _logger.warning("deleted blobs can't be removed now: %s", error)
+            _logger.warning("cannot free the space of deleted blobs at the moment: %s", error)
         else:
             removed += on_device.blob_ids
     if removed:
@@ -223,14 +225,14 @@ async def _remove_unnamed(gateway: ServiceContext, blob_ids: Sequence[BlobId]) -
     for blob_id, users in search.users.items():
         _logger.error(
             "blob %s is used by %s but has no reference count, so the index is damaged. Run "
-            "rucket verify",
+            "`rucket verify`",
             blob_id.hex(),
             ", ".join(map(str, users)),
         )
     if search.missed:
         _logger.error(
             "keeping %d possibly orphaned blobs, because some index rows are unreadable. Run "
-            "rucket verify",
+            "`rucket verify`",
             len(blob_ids),
         )
         return 0

@@ -100,7 +100,7 @@ class KeyRotation:
             if self.unreadable_count:
                 _logger.error(
                     "key rotation: %d rows could not be read, so master key %s must stay "
-                    "configured. Run rucket verify",
+                    "configured. Run `rucket verify`",
                     self.unreadable_count,
                     names,
                 )

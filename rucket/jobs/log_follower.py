@@ -215,7 +215,9 @@ class LogFollower:
         try:
             position = await run_blocking(cursors.load, self._name)
         except CorruptionError as error:
-            _logger.error("%s: %s is resuming from the oldest record in the log", error, self._name)  # noqa: TRY400
+            _logger.error(  # noqa: TRY400
+                "%s. The %s stream is resuming from the oldest record in the log", error, self._name
+            )
             position = 0
         if position is None:
             return

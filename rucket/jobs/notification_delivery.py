@@ -192,9 +192,9 @@ class NotificationDelivery:
         if now_s - self._refusal_logged_s >= _REFUSAL_LOG_INTERVAL_S:
             self._refusal_logged_s = now_s
             _logger.warning(
-                "Notifications from bucket %s to target %s are dropped, because the bucket's owner "
-                "may not use the target. Add the owner to the target's users setting, or remove "
-                "the bucket's rule.",
+                "Notifications from bucket %s to target %s are dropped, because the bucket's "
+                "owner may not use the target. Add the owner to the target's `users` setting, "
+                "or remove the bucket's rule.",
                 notification.event.bucket,
                 self._id,
             )

@@ -193,7 +193,9 @@ class RegionStream:
         except _AheadError as error:
             self._ports.observer.waits(self._ports.other.name)
             if self._state.state != "waiting":
-                self._enter(StreamState("waiting", "its clock is behind", error.ahead_ms))
+                self._enter(
+                    StreamState("waiting", "the remote region's clock is behind", error.ahead_ms)
+                )
                 await self._commit(None)
             return min(error.ahead_ms / _MS_PER_S, _AHEAD_PAUSE_S_MAX)
         except RegionUnreachableError as error:
@@ -247,8 +249,8 @@ class RegionStream:
             )
         if not handshake.joined_as:
             raise RegionRefusesError(
-                f"region {name} has its own data and has not joined the deployment. "
-                "Run rucket geo join in that region"
+                f"region {name} has its own data and has not joined the deployment. Run `rucket "
+                "geo join` in that region"
             )
         self._handshake_at_s = self._clock.monotonic_s()
         self.replicated = handshake.replicated

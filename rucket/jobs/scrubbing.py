@@ -72,12 +72,13 @@ _ROWS_SHARE: Final = 0.2
 _BLOB_PREFIX_SIZE_BYTES: Final = 4
 _ADVICE: Final = (
     "This node has no other replica. Upload the object again, or restore it from a backup. "
-    "Blocks with valid checksums are still intact, and rucket inspect blob FILE lists them. If "
-    "you move the file back to its original path, you can read those blocks with range requests."
+    "Blocks with valid checksums are still intact, and `rucket inspect blob FILE` lists them. "
+    "If you move the file back to its original path, you can read those blocks with range "
+    "requests."
 )
 _ADVICE_IN_CLUSTER: Final = (
     "This node will fetch a new replica or fragment from the other nodes. Keep this file until "
-    "rucket cluster list-nodes shows nothing missing."
+    "`rucket cluster list-nodes` shows nothing missing."
 )
 
 _logger = logging.getLogger(__name__)
@@ -278,7 +279,7 @@ class Scrubber:
             portion.cursor = replace(portion.cursor, position=first, first_blob=first)
         if cursor.table == min(Table) and not cursor.position:
             portion.findings += [
-                Finding(FindingKind.INDEX, "its pages", problem)
+                Finding(FindingKind.INDEX, "database pages", problem)
                 for problem in self._ports.index_problems()
             ]
         return portion
@@ -367,7 +368,7 @@ class Scrubber:
         if finding.blob_id is None:
             if self._ports.index_repair is not None:
                 return self._ports.index_repair.report_damage()
-            return "the index can be rebuilt from the log. Run rucket verify for details"
+            return "the index can be rebuilt from the log. Run `rucket verify` for details"
         if finding.kind is FindingKind.BLOB_MISSING:
             is_held = self._ports.quarantine.holds(finding.blob_id)
             return "the file was quarantined" if is_held else ""

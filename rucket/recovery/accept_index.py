@@ -75,7 +75,7 @@ def accept_index(
         DataDirectoryError: the log contains every applied record, so there is nothing to repair.
         StorageFullError, DeviceError: a disk operation failed.
     """
-    with offline(data_dir, "stop it first"):
+    with offline(data_dir, "this command requires a stopped server"):
         disk = OsDisk()
         directory = DataDirectory(str(data_dir), disk)
         finish_replacement(disk, directory.index)
@@ -124,8 +124,8 @@ def _refuse_damaged_index(directory: DataDirectory, key: bytes, progress: Progre
         detail = f"{damaged[0].what}: {damaged[0].detail}"
         raise CorruptionError(
             "the index",
-            f"the index failed verification and was not accepted: {detail}. Run rucket "
-            "verify for details",
+            f"the index failed verification and was not accepted: {detail}. Run `rucket verify` "
+            "for details",
         )
 
 

@@ -65,7 +65,7 @@ def check_fully(disk: Disk, directory: DataDirectory, sealing_key: bytes) -> Non
     if problems:
         what, detail = problems[0]
         more = f" (and {len(problems) - 1} more)" if len(problems) > 1 else ""
-        raise CorruptionError(what, f"{detail}{more}. Run rucket verify for repair instructions")
+        raise CorruptionError(what, f"{detail}{more}. Run `rucket verify` for repair instructions")
 
 
 def _compare(disk: Disk, directory: DataDirectory, snapshot: Snapshot) -> list[tuple[str, str]]:
@@ -79,7 +79,10 @@ def _compare(disk: Disk, directory: DataDirectory, snapshot: Snapshot) -> list[t
             entries.extend(e for e in frame.entries if e.sequence_number <= applied)
     recent = RecentOutcomes(snapshot)
     return [
-        ("the index", f"it has applied record {applied}, but not record {entry.sequence_number}")
+        (
+            "the index",
+            f"the index has applied log record {applied}, but not record {entry.sequence_number}",
+        )
         for entry in entries
         if entry.sequence_number > applied - _RECORDS_COMPARED_MAX
         and recent.get(decode_command(entry.payload).commit_id) is None

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from rucket.recovery.report import Progress
     from rucket.store.checkpoints.files import CheckpointFile
 
-_NOT_RUNNING = "stop it first"
+_NOT_RUNNING = "this command requires a stopped server"
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,7 +168,7 @@ def _choose(
         begin = (
             "there is no log"
             if log is None
-            else f"it begins with record {log.first_sequence_number}"
+            else f"the log begins with record {log.first_sequence_number}"
         )
         raise CorruptionError(
             directory.log,
@@ -198,9 +198,9 @@ def _refuse_loss(
         )
         raise CorruptionError(
             "the log",
-            f"the log is readable only up to record {position}, but {shown}. A rebuild would lose "
-            "acknowledged records. Run rucket repair accept-index to keep the current index, or "
-            "pass --accept-loss to rebuild without the unreadable records",
+            f"the log is readable only up to record {position}, but {shown}. A rebuild would "
+            "lose acknowledged records. Run `rucket repair accept-index` to keep the current "
+            "index, or pass --accept-loss to rebuild without the unreadable records",
         )
 
 

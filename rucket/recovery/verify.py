@@ -69,7 +69,7 @@ def verify_data_directory(
     Raises:
         ConfigurationError: the path is not a data directory, or a server is using it.
     """
-    with offline(data_dir, "a running server verifies itself"):
+    with offline(data_dir, "a running server verifies its data in the background"):
         return _verify(data_dir, sealing_key, progress)
 
 
@@ -124,8 +124,8 @@ def _open_devices(directory: DataDirectory, disk: Disk, report: VerifyReport) ->
     for known in all_known:
         if known.is_forgotten:
             report.notes.append(
-                f"device {known.number} ({known.path}) is forgotten: data that was stored only "
-                "on that device is lost"
+                f"device {known.number} ({known.path}) was declared lost with `rucket admin "
+                "device forget`: data that was stored only on that device is lost"
             )
         if known.use is DeviceUse.REMOVED:
             continue
@@ -134,7 +134,7 @@ def _open_devices(directory: DataDirectory, disk: Disk, report: VerifyReport) ->
             identity = read_identity(disk, path)
         except (FileNotFoundError, OperatingError) as error:
             if known.device_id:  # a restored device has no ID until the first start
-                report.add(Area.DIRECTORY, f"device {known.number}", f"it is lost: {error}")
+                report.add(Area.DIRECTORY, f"device {known.number}", f"the device is lost: {error}")
             continue
         if (identity.number, identity.device_id) != (known.number, known.device_id):
             report.add(
@@ -152,7 +152,7 @@ def _check_small_files(
     try:
         directory.read_identity()
     except FileNotFoundError:
-        report.add(Area.DIRECTORY, "rucket.json", "it is missing")
+        report.add(Area.DIRECTORY, "rucket.json", "the file is missing")
     except (CorruptionError, UnknownFormatError) as error:
         report.add(Area.DIRECTORY, "rucket.json", str(error))
     try:
@@ -164,7 +164,7 @@ def _check_small_files(
     try:
         return directory.read_sealing_key()
     except FileNotFoundError:
-        report.add(Area.DIRECTORY, "keys/sealing.key", "it is missing")
+        report.add(Area.DIRECTORY, "keys/sealing.key", "the file is missing")
     except CorruptionError as error:
         report.add(Area.DIRECTORY, "keys/sealing.key", error.detail)
     return bytes(SEALING_KEY_SIZE_BYTES)
@@ -181,7 +181,10 @@ def _check_index(
         index = SqliteIndexReader(directory.index, is_inspection=True)
     except DataDirectoryError:
         if log.is_complete:
-            report.notes.append("there is no index; the next start builds it from the log")
+            report.notes.append(
+                "there is no index. The server will build the index from the log when it next "
+                "starts"
+            )
         else:
             report.add(Area.INDEX, "the index", "the index file is missing")
         return False
@@ -229,17 +232,17 @@ def _note_quarantine(directory: Path, report: VerifyReport) -> None:
 
 _REPAIRS: Final = {
     Area.LOG: (
-        "Log: acknowledged records cannot be read. If the index is intact, run rucket repair "
-        "accept-index to start a new log without losing anything in the index. Otherwise, run "
-        "rucket repair log to see which records can be kept. A backup may contain more."
+        "Log: acknowledged records cannot be read. If the index is intact, run `rucket repair "
+        "accept-index` to start a new log without losing anything in the index. Otherwise, run "
+        "`rucket repair log` to see which records can be kept. A backup may contain more records."
     ),
     Area.CHECKPOINTS: (
         "Checkpoints: start the server. It creates new checkpoints and sets damaged checkpoints "
         "aside."
     ),
     Area.BLOBS: (
-        "Blobs: this node has no other replica: upload the objects again, or restore their "
-        "files from a backup. rucket inspect blob shows which blocks are intact."
+        "Blobs: this node has no other replica. Upload the objects again, or restore their files "
+        "from a backup. `rucket inspect blob` shows which blocks are intact."
     ),
     Area.SEGMENTS: (
         "Segments: the server rebuilds the maps of moved blobs soon after it starts. Those "
@@ -258,10 +261,13 @@ def _describe_repairs(report: VerifyReport, *, is_rebuildable: bool) -> None:
     areas = {problem.area for problem in report.problems}
     if Area.INDEX in areas:
         report.repairs.append(
-            f"Index: run rucket rebuild-index -d {report.data_dir} to rebuild it without data loss."
+            f"Index: run `rucket rebuild-index -d {report.data_dir}` to rebuild the index "
+            "without data loss."
             if is_rebuildable
-            else "Index: the log and checkpoints are not sufficient to rebuild it. Restore the "
-            "data directory from a backup."
+            else (
+                "Index: the log and checkpoints are not sufficient to rebuild the index. "
+                "Restore the data directory from a backup."
+            )
         )
     report.repairs += [repair for area, repair in _REPAIRS.items() if area in areas]
 
@@ -371,7 +377,7 @@ def _check_blob(blobs: Blobs, blob_id: BlobId, index: IndexCheck, report: Verify
             size_bytes = reader.size_bytes
     except FileNotFoundError:
         if not index.has_only_share:  # otherwise a peer may store it
-            report.add(Area.BLOBS, what, "it is missing")
+            report.add(Area.BLOBS, what, "the blob is missing")
         return 0
     except DeviceUnavailableError:
         return 0  # the lost device has already been reported

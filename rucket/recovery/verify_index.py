@@ -209,7 +209,9 @@ class IndexCheck:
         for blob_id in sorted(self.references.keys() | self.reference_rows.keys()):
             named, counted = self.references[blob_id], self.reference_rows.get(blob_id, 0)
             if named != counted:
-                detail = f"its reference count is {counted}, but {named} rows reference it"
+                detail = (
+                    f"the stored reference count is {counted}, but {named} rows reference the blob"
+                )
                 self._report.add(Area.INDEX, f"blob {blob_id.hex()}", detail)
 
 
@@ -224,13 +226,14 @@ def check_position(index: SqliteIndexReader, log: LogCheck, report: VerifyReport
     last = log.last_sequence_number
     if position > last:
         detail = (
-            f"it is readable only up to record {last}, but the index has applied the "
+            f"the log is readable only up to record {last}, but the index has applied the "
             f"acknowledged record {position}. Starting a server would lose the records in between"
         )
         report.add(Area.LOG, "the log", detail)
     elif position + 1 < log.first_sequence_number:
         detail = (
-            f"it has applied record {position}, but the log begins with {log.first_sequence_number}"
+            f"the index has applied record {position}, but the log begins with record "
+            f"{log.first_sequence_number}"
         )
         report.add(Area.INDEX, "the index", detail)
     elif position < last:

@@ -58,7 +58,7 @@ async def mark_nodes_out(
     """Monitors the other nodes. While this node is the leader, it also marks unreachable nodes as
     out, and marks them as in again when they return.
     """
-    assert gateway.cluster is not None, "there are other nodes"
+    assert gateway.cluster is not None, "failure detection runs only in a cluster"
     while True:
         try:
             await _watch(gateway, index, members, absences, own, await gateway.cluster.view())
@@ -112,7 +112,9 @@ async def _watch(
     commit_id = new_commit_id(gateway)
     await gateway.commits.commit(ChangeClusterNode(commit_id, change.name, is_out=change.is_out))
     what = (
-        "is out, and other nodes are rebuilding its replicas" if change.is_out else "counts again"
+        "is out, and other nodes are rebuilding its replicas"
+        if change.is_out
+        else "counts again as an active node"
     )
     _logger.warning("node %s %s, because %s", change.name, what, change.why)
 

@@ -42,7 +42,7 @@ class IndexFreshness:
     async def watch(self) -> NoReturn:
         """Issues read barriers until cancelled."""
         tasks, cluster = self._gateway.tasks, self._gateway.cluster
-        assert cluster is not None, "there are other nodes"
+        assert cluster is not None, "index freshness is tracked only in a cluster"
         while True:
             requested_s = self._gateway.clock.monotonic_s()
             try:

@@ -85,8 +85,8 @@ async def raise_in_cluster(
             reported = older
             _logger.info(
                 "the cluster version stays at %d until these nodes are upgraded: %s. If "
-                "storage.finish_upgrades is manual, you must also run rucket cluster "
-                "finish-upgrade",
+                "storage.finish_upgrades is manual, you must also run `rucket cluster "
+                "finish-upgrade`",
                 current,
                 ", ".join(sorted(older)),
             )

@@ -173,7 +173,7 @@ class Monitor:
             yield
         except Exception as error:  # noqa: BLE001 -- the metric files belong to other processes
             if action not in self._failing:
-                _logger.warning("cannot %s, and will keep trying: %s", action, error)
+                _logger.warning("cannot %s (will retry): %s", action, error)
             self._failing.add(action)
         else:
             self._failing.discard(action)

@@ -23,7 +23,7 @@ LINES_MAX: Final = 100
 """The line limit per `LOG_INTERVAL_S`, because a client may try many different keys."""
 
 _REASONS: Final = {
-    "SignatureDoesNotMatch": "the client's secret key is wrong, or a proxy changes its requests",
+    "SignatureDoesNotMatch": "the client's secret key is wrong, or a proxy modified the request",
     "InvalidAccessKeyId": "no user has this access key",
     "RequestTimeTooSkewed": "the clocks of client and server are more than 15 minutes apart",
     "ExpiredToken": "the session has expired",
@@ -82,7 +82,7 @@ class RefusedRequests:
             report.remote,
             report.error_code,
             _REASONS[report.error_code],
-            f"; {count} more since the last such line" if count else "",
+            f"; {count} similar messages were suppressed" if count else "",
             report.request_id,
         )
 

@@ -74,9 +74,11 @@ class SpanExporter:
     def _note(self, trouble: str) -> None:
         """Logs when the collector starts rejecting spans and when it recovers."""
         if trouble and not self._problem:
-            _logger.warning("tracing: %s is not accepting spans: %s", self._collector.host, trouble)
+            _logger.warning(
+                "tracing: collector %s is not accepting spans: %s", self._collector.host, trouble
+            )
         elif self._problem and not trouble:
-            _logger.warning("tracing: %s is accepting spans again", self._collector.host)
+            _logger.warning("tracing: collector %s is accepting spans again", self._collector.host)
         self._problem = trouble
 
 

@@ -220,10 +220,10 @@ class NodeParts:
         checkpoints = list_checkpoints(self.disk, self.directory.checkpoints)
         if applied or checkpoints or self.blobs.list_ids(None, 1):
             repair = (
-                "run rucket repair accept-index to start a new log after the last record in the "
-                "index"
+                "run `rucket repair accept-index` to start a new log after the last record "
+                "in the index"
                 if applied
-                else "restore a backup or see rucket rebuild-index --help"
+                else "restore a backup or see `rucket rebuild-index --help`"
             )
             raise CorruptionError(
                 "the log",

@@ -166,7 +166,7 @@ class Batch:
             return await send_logged(self._sender, change)
         except CorruptionError as error:  # This change must not block later changes.
             self._sender.observer.failed()
-            _logger.error("%s/%s isn't replicated: %s", change.bucket, change.key, error)  # noqa: TRY400
+            _logger.error("cannot replicate object %s/%s: %s", change.bucket, change.key, error)  # noqa: TRY400
             return []
         except TargetFailedError as error:
             number = change.sequence_number

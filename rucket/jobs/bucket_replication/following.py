@@ -389,8 +389,8 @@ def unknown_targets_job(gateway: ServiceContext) -> Job:
         unknown = await end_unknown_streams(gateway)
         for bucket, target in unknown:
             _logger.warning(
-                "bucket %s has replication rules for %s, which is not in replication.targets. "
-                "Its objects remain pending",
+                "bucket %s has replication rules for target %s, which is not in "
+                "replication.targets. Replication of the bucket's objects remains pending",
                 bucket,
                 target,
             )

@@ -51,7 +51,7 @@ class FormError(Exception):
 
 
 class Page:
-    """A request of a browser, with the user's API client and the means to respond.
+    """A browser request, with the user's API client and helpers that build responses.
 
     Attributes:
         session: None if the user is not signed in.

@@ -17,7 +17,7 @@ _PAGE: Final[ContextVar[Any]] = ContextVar("page")
 
 
 class _CurrentPage:
-    """Stands for the page that is being rendered, so that imported macros can use it too."""
+    """A proxy for the page that is being rendered, so that imported macros can use it too."""
 
     def __getattr__(self, name: str) -> Any:
         if name.startswith("_"):

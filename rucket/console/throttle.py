@@ -64,7 +64,7 @@ class SignInThrottle:
         return math.ceil(wait_s)
 
     def refund(self, host: str, access_key_id: str) -> None:
-        """Takes back an attempt that was not a wrong guess."""
+        """Refunds a counted attempt that did not use wrong credentials."""
         for limit, name in self._counters(host, access_key_id):
             limit.count(name, self._clock.monotonic_s(), -1)
 

@@ -189,7 +189,7 @@ class _S3Application:
             return await work
         except S3Error as error:
             return self._error_response(exchange, error)
-        except Exception as error:  # noqa: BLE001 - outermost: the client gets an answer
+        except Exception as error:  # noqa: BLE001 - top-level handler, which must send a response
             passing = transient_error_response(error) if isinstance(error, OperatingError) else None
             if passing is None:
                 self._observer.crashed(exchange.request_id, exchange.operation, error)
@@ -208,7 +208,7 @@ class _S3Application:
             await exchange.respond(response, self._host_id)
         except ClientGoneError:
             exchange.error_code = "ClientDisconnected"
-        except Exception as error:  # noqa: BLE001 - outermost: the connection breaks off
+        except Exception as error:  # noqa: BLE001 - top-level handler; the connection is aborted
             exchange.error_code = InternalError.code
             self._observer.crashed(exchange.request_id, exchange.operation, error)
 
@@ -319,7 +319,7 @@ class _S3Application:
                 exchange.access_key_id = exchange.requester_id = ""
                 if exchange.trail is not None:
                     exchange.trail.clear()
-                if self._audit is not None:  # The provisional signer and refusal do not count.
+                if self._audit is not None:  # Discard the audit data of the provisional attempt.
                     self._audit.begin(exchange)
             await cluster.read_barrier()
         return await self._operate(

@@ -55,7 +55,7 @@ class KeyChange(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class NewKey(KeyChange, forbid_unknown_fields=True):
-    """The body of a POST."""
+    """The body of a POST request, which creates a service key."""
 
     user: str = ""
     access_key_id: str = ""

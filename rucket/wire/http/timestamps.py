@@ -144,7 +144,7 @@ def _parse_imf_fixdate(text: str) -> int | None:
 
 def _with_clock(day_ms: int, hour: int, minute: int, second: int) -> int | None:
     """Adds a time of day to `day_ms`. ``second`` may be 60, to allow for leap seconds."""
-    if hour >= 24 or minute >= 60 or second > 60:  # noqa: PLR2004 -- the clock
+    if hour >= 24 or minute >= 60 or second > 60:  # noqa: PLR2004 -- time-of-day limits
         return None
     return day_ms + ((hour * 60 + minute) * 60 + second) * _SECOND_MS
 

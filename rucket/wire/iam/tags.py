@@ -107,7 +107,7 @@ async def _untag(subject_type: str, call: Call) -> Value:
     with call.gateway.index.snapshot() as snapshot:
         stored = values_of(snapshot, subject.tag_kind, _changeable_id(subject))
     names = sorted(stored.keys() & {_entity_name(subject_type, key) for key in keys})
-    # A key in another case removes the same tag, so the stored keys must be allowed too.
+    # A key that differs only in case removes the same tag, so the stored keys must be allowed too.
     if (stored_keys := tuple(stored[name].key for name in names)) and {*stored_keys} - {*keys}:
         named(call, subject_type, {"aws:tagkeys": stored_keys})
     _authorize_principal_tags(call, subject)

@@ -1,6 +1,6 @@
 """Serves the blob link (`rucket.model.link_messages`). `rucket.net.link_client` is the client.
 
-The requests of a connection run concurrently on the threads of their devices. Only the pieces of a
+The requests of a connection run concurrently on the threads of their devices. Only the chunks of a
 single upload are written in order. The service never calls another node.
 """
 
@@ -409,7 +409,7 @@ class _Upload:
         self._written_bytes = self._crc = 0
 
     def write(self, pieces: Sequence[tuple[StorePiece, memoryview]]) -> None:
-        """Writes the pieces. After the last piece, verifies the blob and makes it durable."""
+        """Writes the chunks. After the last chunk, verifies the blob and makes it durable."""
         size_bytes = self._size_bytes
         self._written_bytes += sum(len(body) for _, body in pieces)
         limit_bytes = BLOB_SIZE_BYTES_MAX if size_bytes is None else size_bytes

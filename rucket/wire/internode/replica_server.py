@@ -5,7 +5,7 @@
 
 ::
 
-    PUT ── piece ── written off the loop ── piece ── … ── CRC32C matches? ── synced ──> 200
+    PUT ── chunk ── written off the loop ── chunk ── … ── CRC32C matches? ── synced ──> 200
              └── interrupted, corrupt or out of space ──> the partial blob is discarded
 
 Every caller has authenticated with a cluster certificate, but requests are still size-limited. The
@@ -378,8 +378,8 @@ class _IncomingReplica:
         self._crc = 0
 
     def take(self, piece: bytes | bytearray, is_last: bool) -> None:  # noqa: FBT001 - a port calls it
-        """Writes a piece of the body, but holds back the last bytes because they may be the
-        checksum. After the last piece, verifies the checksum and finishes the blob.
+        """Writes a chunk of the body, but holds back the last bytes because they may be the
+        checksum. After the last chunk, verifies the checksum and finishes the blob.
         """
         if self._writer is None:
             self._writer = self._store.take_copy(self._blob_id, self._size_bytes)
@@ -452,7 +452,7 @@ async def _read_whole(tasks: Tasks, receive: Receive) -> bytearray:
 async def _next_piece(
     tasks: Tasks, receive: Receive, idle_s_max: float
 ) -> tuple[bytes | bytearray, bool]:
-    """Returns the next piece of a body and whether it is the last piece."""
+    """Returns the next chunk of a body and whether it is the last chunk."""
     try:
         message = await tasks.within(idle_s_max, receive())
     except TimeoutError as error:

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 LISTED_MAX = 50_000
-"""The most items in a listing. MinIO's API has no pagination."""
+"""The maximum number of items in a listing. MinIO's API has no pagination."""
 
 
 class Route(NamedTuple):

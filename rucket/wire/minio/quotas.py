@@ -1,4 +1,4 @@
-"""``mc quota``: the limit on a bucket's size. A limit on the number of objects is kept."""
+"""``mc quota``: the limit on a bucket's size. Any object count limit is left unchanged."""
 
 from __future__ import annotations
 

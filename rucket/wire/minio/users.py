@@ -147,7 +147,7 @@ async def _remove(call: AdminCall) -> None:
 
 
 async def _delete_service_keys(call: AdminCall, user: Subject) -> None:
-    """Frees the IDs of the user's service keys, which stop working with the user in any case."""
+    """Frees the IDs of the user's service keys, which are unusable once the user is deleted."""
     for key in await service_keys.all_service_keys(call.gateway, user.id):
         await service_keys.delete_service_key(call.gateway, key)
 

@@ -174,7 +174,7 @@ class Exchange:
         pieces: AsyncIterator[Buffer],
     ) -> None:
         count = 0
-        # Send the headers with the first piece, to avoid waking the client for the headers alone.
+        # Send the headers with the first chunk, to avoid waking the client for the headers alone.
         message: Message = {"type": "http.response.start", "status": status, "headers": headers}
         try:
             async for piece in pieces:

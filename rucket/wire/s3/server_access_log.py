@@ -132,7 +132,7 @@ class ServerAccessLog:
             host, names = report.headers.get("host", ""), self._gateway.settings.host_names
             key = resolve_target(host, path.encode("latin-1"), names).key
         except S3Error:
-            pass  # the request was rejected for this, so log the raw target
+            pass  # the request target is invalid, so only its raw form is logged
         key = report.form_key or key
         endpoint = "WEBSITE" if report.operation == WEBSITE_OPERATION else "REST"
         resource = _resource(report.operation, has_key=key is not None)

@@ -1,4 +1,4 @@
-"""Keeps the client of a slow operation waiting until the result is ready.
+"""Sends keepalive bytes during a slow operation, so that the client does not time out.
 
 ::
 

@@ -9,8 +9,8 @@ wall clocks, and it does not depend on conditional writes.
     LOCK.claim    a token of the process that most recently tried to acquire the lock
 
 Acquisition is the fast path of Lamport's mutual exclusion algorithm ("A Fast Mutual Exclusion
-Algorithm"): write the claim, see that the lock is free, write the lock, and see that the claim is
-unchanged. At most one process passes all four steps, however their requests interleave.
+Algorithm"): write the claim, check that the lock is free, write the lock, and check that the claim
+is unchanged. At most one process passes all four steps, however their requests interleave.
 
 The holder writes no heartbeat, because a bucket with Object Lock would retain every version. It
 reads the claim periodically, and rewrites the lock only in response to a new claim. A contender
@@ -224,7 +224,8 @@ class S3BackupLock:
                     return current.content == token  # a retry failed after a lost response
             else:
                 return True
-        # The condition was true, so the store refuses conditions as such, usually with status 501.
+        # The condition was true, so the store rejects all conditional writes, usually with status
+        # 501.
         self._bucket.request("PUT", _LOCK, body=token)
         self._is_conditional = False
         return True

@@ -37,7 +37,7 @@ _CLAIMS = (f"{_SCHEME} ", _SCHEME)
 _LONGEST_CLAIM = len(_CLAIMS[0])
 _ACCESS_KEY_ID = b"AWSAccessKeyId="
 _REQUIRED = ("AWSAccessKeyId", "Signature", "Expires")
-_SECURITY_TOKEN = "x-amz-security-token"  # noqa: S105 -- a name
+_SECURITY_TOKEN = "x-amz-security-token"  # noqa: S105 -- a header name, not a secret
 _EXPIRES_DIGITS_MAX = 12
 
 

@@ -134,7 +134,7 @@ def verify(
 def _split_signature(value: str) -> tuple[str, str]:
     """Splits the header into the other fields and the signature, which is empty if missing."""
     text, _, signature = value.rpartition("Signature=")
-    # The method of bytes is several times faster than that of str, which consults Unicode tables.
+    # bytes.isalnum is several times faster than str.isalnum, which consults Unicode tables.
     if signature.encode().isalnum() and text.endswith((" ", ",")):  # SDKs put the signature last
         return text, signature
     scheme, _, rest = value.partition(" ")

@@ -50,7 +50,8 @@ def sign_headers(
     """Signs a request with an ``Authorization`` header.
 
     Args:
-        request: the request to send. It must have ``host``, and all its headers are signed.
+        request: the request to send. It must have ``host``. All its headers except those in
+            `_NEVER_SIGNED` are signed.
         payload_hash: the body's hexadecimal SHA-256, or a keyword such as UNSIGNED-PAYLOAD.
 
     Returns:
@@ -77,8 +78,8 @@ def presign_query(
     """Signs a request as a presigned URL.
 
     Args:
-        request: the request to send. It must have ``host``. All its headers are signed and must be
-            sent with the URL.
+        request: the request to send. It must have ``host``. All its headers except those in
+            `_NEVER_SIGNED` are signed and must be sent with the URL.
         expires_s: the lifetime in seconds, from 1 to 604,800.
 
     Returns:

@@ -1,0 +1,1 @@
+"""Parses the XML documents of S3 requests and renders XML responses."""

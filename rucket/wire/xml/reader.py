@@ -250,7 +250,7 @@ class _TreeBuilder:
 
     def __init__(self) -> None:
         self.root: Element | None = None
-        self._open: list[tuple[Element, list[str]]] = []  # elements and the pieces of their text
+        self._open: list[tuple[Element, list[str]]] = []  # elements and their text chunks
         self._element_count = 0
 
     def start(self, name: str, _attributes: dict[str, str]) -> None:

@@ -291,7 +291,7 @@ def write_list_multipart_uploads(
     )
 
 
-def boolean_element(name: str, value: bool) -> str:  # noqa: FBT001 - the element's name says it
+def boolean_element(name: str, value: bool) -> str:  # noqa: FBT001 - the element's value
     """Renders ``<name>true</name>`` or ``<name>false</name>``."""
     return f"<{name}>{'true' if value else 'false'}</{name}>"
 

@@ -177,7 +177,7 @@ async def delete_holder(kind: Kind, page: Page) -> Response:
 
 
 async def _remove_dependents(page: Page, kind: Kind, name: str) -> None:
-    """Removes keys and members before policies, so that nobody outlives a Deny statement."""
+    """Removes keys and members before policies, so that removing a Deny grants no access."""
     naming = kind.naming(name)
     attached, inline = (
         await attached_policies(page, kind, name),

@@ -41,7 +41,7 @@ class Kind:
 
     @property
     def path(self) -> str:
-        """The path of the list. Names travel in the query, because ``..`` is a valid name."""
+        """The path of the list. Names are query parameters, because ``..`` is a valid name."""
         return f"/identity/{self.plural.lower()}"
 
     def naming(self, name: str) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Manages managed policies and their versions."""
+"""The pages for managed policies and their versions."""
 
 from __future__ import annotations
 

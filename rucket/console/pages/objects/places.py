@@ -1,6 +1,6 @@
 """Builds the names and URLs of a bucket's folders and objects.
 
-Keys travel only in query strings, because browsers and proxies normalize `..` and `//` in paths.
+Keys appear only in query strings, because browsers and proxies normalize `..` and `//` in paths.
 """
 
 from __future__ import annotations

@@ -37,7 +37,7 @@ async def show_status(page: Page) -> Response:
 
 
 async def check_stop(page: Page) -> Response:
-    """Checks whether the cluster can do without a node. The check examines every stored blob."""
+    """Checks whether a node is safe to stop. The check examines every stored blob."""
     name = page.params["name"]
     verdict = await page.api.admin("GET", "/_cluster/ok-to-stop", query={"nodes": name})
     return page.render("operations/stop_check.html", name=name, verdict=verdict)

@@ -108,7 +108,7 @@ class FormUpload:
                 )
 
     async def read_file(self) -> bytes:
-        """Returns the next piece of the file, or empty bytes at the end."""
+        """Returns the next chunk of the file, or empty bytes at the end."""
         while not self._pieces and not self._file_has_ended:
             if not await self._read_on():
                 raise MalformedPOSTRequest
@@ -200,7 +200,7 @@ class FormFile:
                 self.md5 = self._hasher
 
     async def read(self) -> bytes:
-        """Returns the next piece, or empty bytes at the end.
+        """Returns the next chunk, or empty bytes at the end.
 
         Raises:
             EntityTooLarge: the file is larger than the form's policy allows.

@@ -38,7 +38,8 @@ async def put_object(request: S3Request, gateway: ServiceContext) -> S3Response:
     encryption = await encryption_of_write(request, gateway, bucket)
     key, condition = key_of(request), write_condition(request.headers)
     guard, admission = request.put_guard, None
-    # A repeated replica is recognized only after its body was read, and then adds nothing.
+    # Replicas skip this early quota check. A duplicate replica uses no additional space, but it is
+    # detected only after its body has been read.
     if QUOTA in bucket.configurations and not metadata.replication_status.regions:
         check_object_fits(gateway, bucket, key, condition, body.size_bytes or 0)
 

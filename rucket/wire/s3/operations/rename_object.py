@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from rucket.wire.s3.protocol.preconditions import Preconditions
 
 _SOURCE = "x-amz-rename-source"
-_TOKEN = "x-amz-client-token"  # noqa: S105 - it makes a repetition harmless, and opens nothing
+_TOKEN = "x-amz-client-token"  # noqa: S105 - an idempotency token, not a secret
 _TOKEN_LENGTH_MAX = 64
 
 

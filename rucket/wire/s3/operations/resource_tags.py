@@ -61,7 +61,7 @@ async def tag_resource(request: S3Request, gateway: ServiceContext) -> S3Respons
     try:
         wanted = read_configuration(document, "TagResourceRequest", _TaggedResource).tags.tag
     except S3Error:
-        bucket_of(gateway, request, "TagResource")  # A refusal takes precedence.
+        bucket_of(gateway, request, "TagResource")  # Authorization errors take precedence.
         raise
     access = operation_access(request, "TagResource").with_values(tag_values(wanted))
     bucket = buckets.head_bucket(gateway, access, request.bucket or "")

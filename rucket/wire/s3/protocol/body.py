@@ -187,7 +187,7 @@ class RequestBody(Body):
         context: the signing context, or None for an anonymous request.
         promises: the declared digests, which `verify` checks.
         settings: the limits on body size and rate.
-        tasks: used to hash large pieces off the event loop.
+        tasks: used to hash large chunks off the event loop.
         memory: the budget for operations that buffer the whole body.
 
     Attributes:

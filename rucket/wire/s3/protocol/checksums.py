@@ -80,7 +80,7 @@ class _CrcHasher(msgspec.Struct, eq=False):
 
 
 class _XxHasher:
-    """An xxHash hasher. awscrt accepts only ``bytes``, so data is copied in cache-sized pieces."""
+    """An xxHash hasher. awscrt accepts only ``bytes``, so data is copied in cache-sized chunks."""
 
     __slots__ = ("_hash",)
 

@@ -125,7 +125,7 @@ def _encode_words(text: str) -> str:
 
 
 def _pack(pieces: list[bytes], size_bytes_max: int) -> list[bytes]:
-    """Joins consecutive pieces into groups of at most `size_bytes_max` bytes."""
+    """Joins consecutive chunks into groups of at most `size_bytes_max` bytes."""
     packed = [b""]
     for piece in pieces:
         if len(packed[-1]) + len(piece) > size_bytes_max:

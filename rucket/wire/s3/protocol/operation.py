@@ -40,7 +40,7 @@ class Body(Protocol):
     """The client's ``x-amz-checksum-…`` value, which `verify` checks."""
 
     async def read(self) -> bytes | bytearray | memoryview:
-        """Returns the next piece, which the caller then owns, or empty bytes at the end.
+        """Returns the next chunk, which the caller then owns, or empty bytes at the end.
 
         The first call sends ``100 Continue``, so authorize the request first.
 

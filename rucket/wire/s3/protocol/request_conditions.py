@@ -42,8 +42,8 @@ class RequestConditions(msgspec.Struct, frozen=True, eq=False):
         prefix: for a request that is not a listing, the prefix of a listing that would include the
             object.
         version_id, etag: the values for an object other than the request's own target.
-        is_listing: whether the parameters of a listing count. Other operations ignore these
-            parameters, so a client could set them freely to satisfy a condition.
+        is_listing: whether listing parameters are exposed as condition keys. Other operations
+            ignore these parameters, so a client could set them freely to satisfy a condition.
     """
 
     request: S3Request

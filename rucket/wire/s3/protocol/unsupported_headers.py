@@ -69,8 +69,8 @@ def refuse_unsupported_headers(method: str, operation: str, headers: Mapping[str
 
     Raises:
         OperationNotImplemented: Rucket lacks the S3 feature. ``Header`` names the header.
-        InvalidArgument: the canned ACL or encryption method is also unknown to S3.
-        InvalidRequest: a decryption key was sent for an unencrypted object, or the checksum
+        InvalidArgument: the encryption method is unknown, or the operation does not accept it.
+        InvalidRequest: a read has an encryption header that applies only to writes, or the checksum
             algorithm is unknown to S3.
     """
     if headers.keys() <= ORDINARY_HEADERS:

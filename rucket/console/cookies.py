@@ -68,7 +68,7 @@ class Cookies:
         packed = msgspec.msgpack.encode((self._options.clock.wall_ms() + lifetime_s * 1000, value))
         raw = nonce + self._cipher.encrypt(nonce, packed, purpose.encode())
         text = base64.urlsafe_b64encode(raw).rstrip(b"=").decode()
-        assert len(text) <= _PARTS_MAX * _PART_LENGTH_MAX, "session tokens are shorter than this"
+        assert len(text) <= _PARTS_MAX * _PART_LENGTH_MAX, "the value exceeds the cookie size limit"
         self._set(request, response, purpose, text, lifetime_s)
 
     def clear(self, request: Request, response: Response, purpose: str) -> None:

@@ -118,7 +118,10 @@ def _unknown_actions(policy: BucketPolicy) -> list[str]:
         if text.lower().startswith("s3:") and text.lower() not in _S3_ACTIONS
     }
     return [
-        f"{text} matches no S3 action that Rucket supports. Check the spelling."
+        (
+            f"The action {text} does not match any S3 action that Rucket supports. Check the "
+            "spelling."
+        )
         for text in [*texts][:_WARNINGS_MAX]
         if not any(fnmatchcase(action, text.lower()) for action in _S3_ACTIONS)
     ]

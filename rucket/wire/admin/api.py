@@ -474,7 +474,7 @@ class _InProcessCall:
 def _flag(request: Request, name: str) -> bool:
     text = request.query_params.get(name, "false")
     if text not in ("true", "false"):
-        raise InvalidArgument(f"{name} is {text!r}, but must be true or false.")
+        raise InvalidArgument(f"The parameter `{name}` is {text!r}, but must be true or false.")
     return text == "true"
 
 
@@ -521,7 +521,9 @@ async def _render_error(_request: Request, error: Exception) -> Response:
 
 
 async def _no_such_path(_request: Request, _error: Exception) -> Response:
-    body = {"error": {"code": "NoSuchPath", "message": "There is nothing at this path."}}
+    body = {
+        "error": {"code": "NoSuchPath", "message": "The admin API has no endpoint at this path."}
+    }
     return json_response(body, status=404)
 
 

@@ -70,7 +70,8 @@ def simulate(
     action = names.get(wanted.action.lower())
     if action is None:
         raise InvalidArgument(
-            f"{wanted.action} is not a bucket or object action. Use an action such as s3:GetObject."
+            f"The action {wanted.action} is not a bucket or object action. Use an action such as "
+            "s3:GetObject."
         )
     if (action in OBJECT_ACTIONS) != bool(wanted.key):
         about = (
@@ -78,7 +79,7 @@ def simulate(
             if action in OBJECT_ACTIONS
             else "a bucket, so a key is not allowed"
         )
-        raise InvalidArgument(f"{action} applies to {about}.")
+        raise InvalidArgument(f"The action {action} applies to {about}.")
     request = _request(gateway, wanted)
     access = access_of(request, action)
     with gateway.index.snapshot() as snapshot:
@@ -114,7 +115,9 @@ def _request(gateway: ServiceContext, wanted: Simulation) -> S3Request:
     try:
         address = ipaddress.ip_address(wanted.source_ip)
     except ValueError as error:
-        raise InvalidArgument(f"{wanted.source_ip} is not an IP address.") from error
+        raise InvalidArgument(
+            f"The source address {wanted.source_ip} is not an IP address."
+        ) from error
     version = {"versionId": wanted.version_id} if wanted.version_id else {}
     return S3Request(
         method="PUT" if wanted.action.lower() == "s3:putobject" else "",

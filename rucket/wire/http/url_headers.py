@@ -99,7 +99,7 @@ def carried_headers(raw_query: bytes) -> dict[str, str]:
             continue
         if not _NAME.fullmatch(name) or not is_header_value(value):
             raise InvalidArgument(
-                "This parameter is not valid as an HTTP header.",
+                "A query parameter that represents an HTTP header has an invalid name or value.",
                 ArgumentName=name,
                 ArgumentValue=value,
             )

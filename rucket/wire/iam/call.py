@@ -75,14 +75,14 @@ class Call:
         """Returns an integer parameter in the range from `low` to `high`."""
         number = parse_number(self.text(name, str(default)))
         if number is None or not low <= number <= high:
-            raise ValidationError(f"{name} must be a number from {low} to {high}.")
+            raise ValidationError(f"The parameter {name} must be a number from {low} to {high}.")
         return number
 
     def choice(self, name: str, *choices: str, default: str | None = None) -> str:
         """Returns a parameter that must be one of `choices`."""
         value = self.text(name, default)
         if value not in choices and value != default:
-            raise ValidationError(f"{name} must be one of {', '.join(choices)}.")
+            raise ValidationError(f"The parameter {name} must be one of {', '.join(choices)}.")
         return value
 
     def flag(self, name: str) -> bool:
@@ -98,7 +98,9 @@ class Call:
             position, _, field = key.removeprefix(f"{name}.member.").partition(".")
             number = parse_number(position)
             if number is None:
-                raise ValidationError(f"{name} must be a list, starting with {name}.member.1.")
+                raise ValidationError(
+                    f"The parameter {name} must be a list, starting with {name}.member.1."
+                )
             members.setdefault(number, {})[field] = value
         return [members[number] for number in sorted(members)]
 
@@ -106,7 +108,7 @@ class Call:
         """Returns the members of a list of strings."""
         members = self.structures(name)
         if any(member.keys() != {""} for member in members):
-            raise ValidationError(f"{name} must be a list of strings.")
+            raise ValidationError(f"The parameter {name} must be a list of strings.")
         return [member[""] for member in members]
 
     def page(self) -> tuple[str, int]:

@@ -57,7 +57,9 @@ async def _simulate_principal_policy(call: Call) -> Value:
     else:
         requester = _unnamed_user(call, resolve_grants(call.gateway, (), (subject.id,)))
     if requester is None:
-        raise InvalidInput(f"{subject.arn} is disabled, so it has no permissions to simulate.")
+        raise InvalidInput(
+            f"The principal {subject.arn} is disabled, so it has no permissions to simulate."
+        )
     return await _simulate(call, requester)
 
 
@@ -102,7 +104,9 @@ def _principal_arn(call: Call, parameter: str) -> re.Match[str]:
     text = call.text(parameter)
     arn = _PRINCIPAL.fullmatch(text) if len(text) <= _ARN_LENGTH_MAX else None
     if arn is None:
-        raise InvalidInput(f"{parameter} must be the ARN of an IAM user, group or role.")
+        raise InvalidInput(
+            f"The parameter {parameter} must be the ARN of an IAM user, group or role."
+        )
     return arn
 
 
@@ -120,7 +124,7 @@ def _with_inputs(call: Call, requester: Requester) -> Requester:
     assert identity is not None, "only users, groups and roles are simulated"
     boundaries = _input_policies(call, _BOUNDARIES)
     if len(boundaries) > 1:
-        raise InvalidInput(f"{_BOUNDARIES} may contain only one policy.")
+        raise InvalidInput(f"The parameter {_BOUNDARIES} may contain only one policy.")
     identity = replace(
         identity,
         policies=(*identity.policies, *_input_policies(call, _POLICIES)),
@@ -144,7 +148,7 @@ def _input_policies(call: Call, parameter: str) -> list[NamedPolicy]:
         try:
             check_identity_policy(policy.document)
         except MalformedPolicy as error:
-            raise InvalidInput(f"{policy.source} is invalid. {error.message}") from error
+            raise InvalidInput(f"The policy {policy.source} is invalid. {error.message}") from error
     return policies
 
 

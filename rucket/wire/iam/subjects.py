@@ -79,7 +79,7 @@ class Subject(NamedTuple):
             InvalidInput: The subject is a built-in policy, which cannot be changed.
         """
         if not isinstance(self.stored, tuple):
-            raise InvalidInput(f"{self.arn} is a built-in policy, which cannot be changed.")
+            raise InvalidInput(f"The built-in policy {self.arn} cannot be changed.")
         return self.stored
 
     @property

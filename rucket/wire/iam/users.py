@@ -31,7 +31,7 @@ def named_user(call: Call) -> tuple[User, IamUser]:
         NoSuchEntity: The user does not exist.
     """
     user = named(call, USER).user
-    assert user.iam is not None, "only IAM users are found"
+    assert user.iam is not None, "the lookup must return an IAM user"
     return user, user.iam
 
 

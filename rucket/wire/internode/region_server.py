@@ -172,8 +172,8 @@ class RegionsApp:
     def _check_joined(self) -> None:
         if not self._gateway.index.read(joined_as):
             raise RegionRefusesError(
-                "the receiving region has not joined the other regions. Run rucket geo join in "
-                "that region"
+                "the receiving region has not joined the other regions. Run `rucket geo join` "
+                "in that region"
             )
 
     async def _read(self, scope: Scope, receive: Receive) -> bytearray:

@@ -293,11 +293,13 @@ class ReplicaApp:
         if wanted is None:
             raise _RefusedError(
                 HTTPStatus.BAD_REQUEST,
-                "the request needs a header of the form range: bytes=FIRST-LAST",
+                "the Range header is missing or does not have the form bytes=FIRST-LAST",
             )
         first, last = map(int, wanted.groups())
         if not 0 <= last - first < READ_SIZE_BYTES_MAX:
-            reason = f"a range must have 1 to {READ_SIZE_BYTES_MAX} bytes"
+            reason = (
+                f"the requested range is invalid: it must cover 1 to {READ_SIZE_BYTES_MAX} bytes"
+            )
             raise _RefusedError(HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE, reason)
         device = self._store.device_of(blob_id)
         reading = self._tasks.run_near_device(device, self._read_range, blob_id, first, last + 1)
@@ -309,7 +311,7 @@ class ReplicaApp:
         reader = self._store.open(blob_id)
         try:
             if stop > reader.size_bytes:
-                reason = f"the blob has {reader.size_bytes} bytes"
+                reason = f"the requested range exceeds the blob's size of {reader.size_bytes} bytes"
                 raise _RefusedError(HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE, reason)
             return reader.read(start, stop - start)
         finally:
@@ -350,7 +352,7 @@ class ReplicaApp:
                 if work is not None:
                     await work.result()
                 work = BlockingWork(self._tasks, "write copy", device, copy.take, piece, is_last)
-            assert work is not None, "the request body is finite"
+            assert work is not None, "the request body must have at least one chunk"
             await work.result()
         except BaseException:
             self._tasks.spawn(_give_up(self._tasks, device, copy, work), "abort copy")
@@ -399,7 +401,7 @@ class _IncomingReplica:
             return
         self._written_bytes += len(data)
         if self._written_bytes > BLOB_SIZE_BYTES_MAX:
-            reason = f"a blob may have at most {BLOB_SIZE_BYTES_MAX} bytes"
+            reason = f"the blob exceeds the size limit of {BLOB_SIZE_BYTES_MAX} bytes"
             raise _RefusedError(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, reason)
         self._crc = crc32c(data, self._crc)
         writer.write(data)
@@ -429,7 +431,7 @@ def _announced_size_bytes(scope: Scope, size_bytes_max: int) -> int:
         raise _RefusedError(HTTPStatus.LENGTH_REQUIRED, "the request needs a Content-Length header")
     size_bytes = int(text)
     if size_bytes > size_bytes_max:
-        reason = f"a body may have at most {size_bytes_max} bytes"
+        reason = f"the request body exceeds the size limit of {size_bytes_max} bytes"
         raise _RefusedError(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, reason)
     return size_bytes
 

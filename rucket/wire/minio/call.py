@@ -155,5 +155,5 @@ class AdminCall:
 def is_enabling(status: str) -> bool:
     """Parses the status of a user or group."""
     if status not in ("enabled", "disabled"):
-        raise InvalidArgument("The status must be enabled or disabled.")
+        raise InvalidArgument("The status must be `enabled` or `disabled`.")
     return status == "enabled"

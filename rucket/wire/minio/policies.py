@@ -115,7 +115,7 @@ async def _remove(call: AdminCall) -> None:
     except MinioError:
         return  # MinIO also reports success for a policy that does not exist.
     if policy.stored is None:
-        raise InvalidInput(f"{policy.name} is a built-in policy, which cannot be removed.")
+        raise InvalidInput(f"The built-in policy {policy.name} cannot be removed.")
     if _is_in_use(call, policy):
         raise MinioError(
             "XMinioIAMPolicyInUse",

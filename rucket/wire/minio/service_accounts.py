@@ -164,7 +164,7 @@ async def _update(call: AdminCall) -> None:
     wanted = call.document(_AccountChange)
     key = _key(call, "UpdateServiceKey", needs_admin=bool(wanted.new_secret_key))
     if wanted.new_status not in _IS_DISABLED:
-        raise InvalidArgument("The status must be on or off.")
+        raise InvalidArgument("The status must be `on` or `off`.")
     properties = KeyProperties(
         wanted.new_name or None,
         wanted.new_description or None,

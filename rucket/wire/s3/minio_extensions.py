@@ -11,13 +11,13 @@ if TYPE_CHECKING:
 
 _REFUSALS: Final = {
     "events": (
-        "mc watch (ListenBucketNotification). Add a notification target to the settings, and send "
-        "events to it with `mc event add`"
+        "`mc watch` (ListenBucketNotification). Add a notification target to the settings, and "
+        "send events to it with `mc event add`"
     ),
     "replication-check": "MinIO's replication check. Use `rucket admin replication status`",
-    "replication-metrics": "mc replicate status. Use `rucket admin replication status`",
-    "replication-reset": "mc replicate resync. Use `rucket admin replication retry`",
-    "replication-reset-status": "mc replicate resync. Use `rucket admin replication status`",
+    "replication-metrics": "`mc replicate status`. Use `rucket admin replication status`",
+    "replication-reset": "`mc replicate resync`. Use `rucket admin replication retry`",
+    "replication-reset-status": "`mc replicate resync`. Use `rucket admin replication status`",
 }
 
 

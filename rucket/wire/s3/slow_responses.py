@@ -121,7 +121,7 @@ async def _pieces(response: _PendingResponse, silence_s_max: float) -> AsyncIter
         document = response.response.body
         assert isinstance(document, bytes), "slow operations respond with a complete document"
         assert len(document) <= _DOCUMENT_SIZE_BYTES_MAX, (
-            "the response of a slow operation is small"
+            "the response of a slow operation exceeds the size limit"
         )
         yield document.removeprefix(_DECLARATION).ljust(left)
     finally:

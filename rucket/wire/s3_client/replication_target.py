@@ -233,7 +233,9 @@ class RemoteTarget:
         with self.gateway.index.snapshot() as snapshot:
             is_allowed = may_use_target(settings, snapshot, self.name, owner_id)
         if not is_allowed:
-            raise ReplicaRefusedError("this bucket's owner is not allowed to use the target")
+            raise ReplicaRefusedError(
+                "this bucket's owner is not allowed to use the replication target"
+            )
 
     async def _put_at_once(
         self, source: SourceVersion, place: Place, headers: dict[str, str]

@@ -45,7 +45,9 @@ async def delete_selected(page: Page) -> Response:
             refused.append(f"{place.label(key)}: {error.explanation or error.message}")
     if refused:
         deleted_count = len(keys) - len(refused)
-        raise FormError(f"Deleted {deleted_count} of {len(keys)}. Could not delete {refused[0]}")
+        raise FormError(
+            f"Deleted {deleted_count} of {len(keys)} objects. Could not delete {refused[0]}"
+        )
     toast = f"{len(keys)} objects were deleted." if len(keys) > 1 else "The object was deleted."
     return page.redirect(place.url(prefix=place.prefix), toast=toast)
 

@@ -206,7 +206,9 @@ def _content_headers(wanted: EditableMetadata) -> dict[str, str]:
                 ArgumentName=name,
             )
     if sum(map(len, kept.values())) > _HEADERS_SIZE_BYTES_MAX:
-        raise InvalidArgument(f"The headers may have at most {_HEADERS_SIZE_BYTES_MAX} bytes.")
+        raise InvalidArgument(
+            f"The content headers exceed the size limit of {_HEADERS_SIZE_BYTES_MAX} bytes."
+        )
     return kept
 
 

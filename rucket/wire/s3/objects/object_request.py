@@ -90,7 +90,7 @@ def bucket_in(snapshot: Snapshot, request: S3Request, operation: str) -> BucketI
         NoSuchBucket: the bucket does not exist.
         AccessDenied: a required action is not allowed.
     """
-    assert request.bucket is not None, "routing sends no request without a bucket here"
+    assert request.bucket is not None, "the router must supply a bucket"
     access = operation_access(request, operation)
     bucket = authorized_bucket(snapshot, access, request.bucket)
     if not request.headers.keys() <= ORDINARY_HEADERS:
@@ -122,7 +122,7 @@ def with_headers(request: S3Request, headers: Mapping[str, str]) -> S3Request:
 
 def key_of(request: S3Request) -> str:
     """Returns the key of an object-level request."""
-    assert request.key is not None, "routing sends no request without a key here"
+    assert request.key is not None, "the router must supply a key"
     return request.key
 
 

@@ -122,7 +122,8 @@ class FixedDocument:
         body = await read_small(request.body, CONFIGURATION_SIZE_BYTES_MAX)
         if not self.is_the_case(parse_document(body, self.root, CONFIGURATION_SIZE_BYTES_MAX)):
             raise OperationNotImplemented(
-                "This configuration isn't implemented.", ResourceType=self.root
+                "Rucket does not support the requested bucket configuration.",
+                ResourceType=self.root,
             )
         return S3Response()
 

@@ -162,7 +162,7 @@ def _headers(fields: Mapping[str, str]) -> dict[str, str]:
             # User metadata may contain any text, because it is encoded on output.
             if not (is_header_value(value) or name.startswith(PREFIX)):
                 raise InvalidArgument(
-                    "This field is not valid as an HTTP header.",
+                    "A form field that represents an HTTP header has an invalid value.",
                     ArgumentName=name,
                     ArgumentValue=value,
                 )

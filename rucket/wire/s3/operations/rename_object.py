@@ -74,7 +74,7 @@ def _source_key(request: S3Request) -> str:
     try:
         source = parse_copy_source(header)
     except InvalidArgument as error:
-        message = "The rename source must have the form bucket/key"
+        message = "The rename source is invalid. It must have the form bucket/key"
         raise InvalidArgument(message, ArgumentName=_SOURCE, ArgumentValue=header) from error
     if source.bucket != request.bucket or source.version_id is not None:
         message = "The rename source must be in the same bucket and must not have a version ID."

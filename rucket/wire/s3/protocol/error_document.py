@@ -183,7 +183,7 @@ _MESSAGES: dict[int, dict[type[errors.S3Error], str]] = {
         errors.RegionNeedsNode: "The cluster cannot operate without this node.",
         errors.RestoreAlreadyInProgress: "Object restore is already in progress",
         errors.UserAlreadyExists: (
-            "The name, canonical id, e-mail or access key belongs to another user."
+            "The name, canonical ID, email address or access key belongs to another user."
         ),
         errors.UserFromConfig: "The user is defined in the configuration. Change it there.",
         errors.UserOwnsBuckets: "The user owns buckets and can't be deleted.",

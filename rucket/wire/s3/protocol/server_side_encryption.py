@@ -119,7 +119,7 @@ def check_bucket_method(gateway: ServiceContext, algorithm: str, kms_key_id: str
         KMSNotFoundException: the KMS key does not exist.
     """
     if algorithm in _UNKNOWN_HERE:
-        raise OperationNotImplemented(f"Encryption by {algorithm} isn't implemented.")
+        raise OperationNotImplemented(f"The encryption algorithm {algorithm} isn't implemented.")
     if algorithm not in (SSE_S3, SSE_KMS):
         raise MalformedXML
     if algorithm == SSE_KMS:
@@ -166,7 +166,7 @@ async def encryption_of_write(
     if method.algorithm == SSE_KMS:
         context = _context(headers)
         key_id = _kms_key(gateway, method.kms_key_id)
-        assert encryption.key_service is not None, "the KMS has the key"
+        assert encryption.key_service is not None, "a KMS must be configured if a KMS key was found"
         key, sealed = await gateway.tasks.run_blocking(
             encryption.key_service.new_key, key_id, context
         )

@@ -79,7 +79,7 @@ def refuse_unsupported_headers(method: str, operation: str, headers: Mapping[str
         _refuse_unsupported_conditions(operation, headers)
     if operation == _DELETION and headers.get(_FORCE_DELETE) == "true":
         raise OperationNotImplemented(
-            "Rucket does not support mc rm --purge. Use `mc rm --recursive --versions --force`.",
+            "Rucket does not support `mc rm --purge`. Use `mc rm --recursive --versions --force`.",
             Header=_FORCE_DELETE,
         )
     if _RENAME_SOURCE in headers and operation != _RENAMING:

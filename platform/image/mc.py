@@ -21,7 +21,7 @@ from urllib.parse import quote, urlsplit
 _ENDPOINT_FILE = Path(os.environ.get("RUCKET_ENDPOINT_FILE") or "/dev/shm/rucket-endpoint")
 _DEFAULT_URL = "http://localhost:9000"
 _WAIT_S_MAX = 20.0
-"""The real `mc ready` waits for ever. A limit keeps timed-out health checks from piling up."""
+"""The real `mc ready` waits forever. A limit keeps timed-out health checks from piling up."""
 
 _POLL_INTERVAL_S = 0.5
 _UNSUPPORTED = (

@@ -18,7 +18,7 @@ PlatformError            base class, with a message that explains what to do
 ├── TargetError          the server under test is unusable
 ├── FaultError           a fault could not be injected or cleared
 ├── ReportError          a report cannot be written
-├── LoadBalancerError           the load balancer cannot start
+├── LoadBalancerError    the load balancer cannot start
 ├── ResourceRefused      a Pulumi resource cannot be created, updated or deleted
 └── StackError           a stack is missing, locked or otherwise unusable
 """

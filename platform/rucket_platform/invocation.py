@@ -45,7 +45,7 @@ def command(name: str, stack: str | None = None, **options: str) -> str:
         return shlex.join([_MAKE, *silent, name, *variables])
     if launcher == _MAKE or (launcher == PLAIN_PULUMI and name not in {"up", "preview"}):
         launcher = _PROGRAM
-    # `rucketctl` records the user's own spelling, which can be a path or absent.
+    # `rucketctl` records the stack as the user specified it, which may be a path or empty.
     selected = os.environ.get(STACK_VARIABLE, stack) if launcher != PLAIN_PULUMI else stack
     chosen = {"stack": selected} if selected and name not in _WITHOUT_STACK else {}
     flags = [word for key, value in (chosen | options).items() for word in (f"--{key}", value)]

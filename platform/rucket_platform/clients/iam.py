@@ -94,7 +94,7 @@ class IamClient:
         return IamUserRecord(user["UserId"], path, None, (), user)
 
     def put_policy(self, name: str, policy: Mapping[str, Any]) -> None:
-        """Create or replace the user's managed inline policy."""
+        """Create or replace the inline policy that the stack manages for the user."""
         document = json.dumps(policy)
         self.call("put_user_policy", UserName=name, PolicyName=POLICY_NAME, PolicyDocument=document)
 

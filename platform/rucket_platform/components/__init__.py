@@ -1,0 +1,1 @@
+"""The Pulumi components that turn a topology into provider resources."""

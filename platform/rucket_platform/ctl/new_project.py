@@ -44,7 +44,7 @@ def main(arguments: list[str]) -> int:
         sys.stderr.write(f"error: {error}\n")
         return 1
     steps = [] if directory == Path.cwd() else [f"cd {shlex.quote(options.directory)}"]
-    os.chdir(directory)  # the next steps are typed there
+    os.chdir(directory)  # The user runs the next steps in this directory.
     if options.template == _AWS:
         steps.append(f"{_program('pip')} install -r requirements.txt")
     steps += [f"{_program('rucketctl')} {name} --stack {stack}" for name in ("preview", "up")]

@@ -1,7 +1,7 @@
-"""Injects a fault from inside a pod. Run with `python3 -c` and `ACTION LASTS_S [CLAIM_BYTES]`.
+"""Injects a fault from inside a pod. Run with `python3 -c` and `ACTION SECONDS [CLAIM_BYTES]`.
 
 A lasting fault is cleared when stdin closes, which happens if the caller disappears, or after
-LASTS_S at the latest. The script uses only the standard library.
+SECONDS at the latest. The script uses only the standard library.
 """
 
 from __future__ import annotations

@@ -55,8 +55,9 @@ class Listener:
         )
 
     async def close(self, wait_timeout_s: float) -> None:
-        """Stop accepting clients, wait up to `wait_timeout_s` for open connections, and reset the
-        rest.
+        """Stop accepting clients.
+
+        Connections that are still open after `wait_timeout_s` are reset.
         """
         if self._server is not None:
             self._server.close()

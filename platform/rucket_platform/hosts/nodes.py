@@ -78,8 +78,9 @@ class HostPlan:
         return [one["path"] for one in self.directories if one["role"] == "blobs"]
 
     def unit(self, engine: str | None = None) -> str:
-        """Render the systemd unit. `engine` is the container engine that provides Python, if
-        any.
+        """Render the systemd unit.
+
+        `engine` is the container engine that provides Python, if any.
         """
         settings = self.node.settings
         return render_unit(

@@ -19,8 +19,9 @@ from rucket_platform.installation import user_cache
 from rucket_platform.invocation import command
 
 IMAGE = "RUCKET_PYTHON_IMAGE"
-"""The environment variable that selects another image, or a file from `docker save` or `podman
-save`.
+"""The environment variable that overrides the image.
+
+The value is an image name, or a file from `docker save` or `podman save`.
 """
 
 _DEFAULT = "python:3.11-slim"

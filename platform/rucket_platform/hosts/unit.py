@@ -20,7 +20,7 @@ _PROGRAM = "/opt/rucket/bin/rucket"
 _STATE_DIRECTORY = "/var/lib/rucket"
 _AFTER = "After=network-online.target"
 _OF_USER = ("User=", "StateDirectory", "UMask=")
-# The plus sign runs it as root and outside the sandbox.
+# The plus sign runs the check as root and outside the sandbox.
 _MOUNT_CHECK = f"ExecStartPre=+/bin/sh {SETTINGS / MOUNT_CHECK_NAME}"
 
 
@@ -60,7 +60,7 @@ def _with_access(text: str, directories: list[Directory], *, has_low_ports: bool
         lines = f"AmbientCapabilities={granted}\nCapabilityBoundingSet={granted}"
         text = _replace_line(text, "CapabilityBoundingSet=", lines)
     if any(is_below(directory["path"], HOMES) for directory in directories):
-        # Nothing can be mounted below the inaccessible directories of `yes`.
+        # `ProtectHome=yes` would prevent bind mounts below the home directories.
         text = _replace_line(text, "ProtectHome=yes", "ProtectHome=tmpfs")
     access = "".join(
         f"\n{_access_line(directory)}"

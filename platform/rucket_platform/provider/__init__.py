@@ -1,0 +1,1 @@
+"""The Pulumi provider plugin, its resource types and the checks that prevent data loss."""

@@ -45,7 +45,7 @@ class DataGuard:
         self._lock = threading.Lock()
         self._declared: dict[str, RegionLayout] = {}
         # Cached, because a region can no longer be queried once its first nodes have stopped.
-        # After a refused change, two stores can have one region name, so each is recorded apart.
+        # After a refused change, two stores can have one region name, so each has its own entry.
         self._empty: dict[str, set[tuple[object, ...]]] = {}
 
     def may_start_empty(self, region: str) -> bool:
@@ -109,7 +109,7 @@ class DataGuard:
         self, old: RegionLayout, staying: Iterable[RegionLayout], found: DeployedRegion
     ) -> None:
         heirs = [one for one in staying if one.replicas and one.s3_region in old.replicas]
-        # The shared secrets of replicating regions wait for the handover before any node changes.
+        # The replication resource waits for the data handover before any node changes.
         if heirs and old.name not in self._declared and not found.has_never_joined:
             return
         advice = ""

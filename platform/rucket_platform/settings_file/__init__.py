@@ -1,0 +1,1 @@
+"""Parses stack files, and generates each node's `rucket.toml`."""

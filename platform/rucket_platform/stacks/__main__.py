@@ -107,8 +107,9 @@ class Commands:
             require_one_that_stays(read_outputs(outputs), separate)
 
     def finish(self) -> int:
-        """Finalize the upgrade in each region, enabling formats that the old release cannot
-        read.
+        """Finalize the upgrade in each region.
+
+        This enables formats that the old release cannot read.
         """
         for line in finish_upgrades(read_outputs(self._engine.outputs()).regions):
             _print(line)

@@ -1,4 +1,4 @@
-"""Asks a cluster whether a node can be stopped or erased, and whether repair has finished.
+"""Checks whether a node can be stopped or erased, and whether repair has finished.
 
 Older servers lack `ok-to-stop` and `safe-to-destroy`. If no node supports these checks, stopping a
 node requires a majority of ready nodes, and erasing a node requires an empty repair backlog.
@@ -149,7 +149,7 @@ class _Cluster:
         return {}
 
     def obstacle(self, name: str, reason: str) -> Obstacle:
-        """Build an `Obstacle` that includes the unavailable nodes or the remaining repair work."""
+        """Build the `Obstacle` that includes the unavailable nodes or the remaining repair work."""
         down = [one for one in self._members if one not in (name, *self.ready)]
         if not down:
             backlogs = self.backlogs().values()

@@ -28,7 +28,7 @@ class Obstacle:
 
     Attributes:
         reason: Complete sentences that also explain what the operator can do.
-        backlog: The amount of background work that will remove the obstacle, or None if there
+        backlog: The amount of background work that will clear the blocker, or None if there
             is no such work.
         is_host_off: Whether a host is unreachable, which waiting is unlikely to fix.
     """
@@ -47,18 +47,18 @@ def when_clear(
     refuse: Callable[[str], PlatformError],
     lock: Callable[[], AbstractContextManager[None]] = nullcontext,
 ) -> Iterator[None]:
-    """Wait until the check function reports no obstacle, and then run the block.
+    """Wait until the check function reports no blocker, and then run the block.
 
     The lock is held from the successful check until the end of the block.
 
-    The lock is released between checks, because another node's restart may remove the obstacle.
+    The lock is released between checks, because another node's restart may clear the blocker.
     Time spent waiting for the lock does not count.
 
     Args:
         title: The start of the progress messages.
-        wait_timeout_s: How long an obstacle without background work may last. An obstacle with a
+        wait_timeout_s: How long a blocker without background work may last. A blocker with a
             backlog may last as long as the backlog keeps shrinking.
-        refuse: Builds the error from the reason of the last obstacle.
+        refuse: Builds the error from the reason of the last blocker.
     """
     waited_s, pause_s = 0.0, _PAUSE_S
     smallest: int | None = None
@@ -90,6 +90,6 @@ def wait_until_clear(
     wait_timeout_s: float,
     refuse: Callable[[str], PlatformError],
 ) -> None:
-    """Return once `find` reports no obstacle. The arguments are those of `when_clear`."""
+    """Return once `find` reports no blocker. The arguments are those of `when_clear`."""
     with when_clear(find, title=title, wait_timeout_s=wait_timeout_s, refuse=refuse):
         return

@@ -1,10 +1,10 @@
 """Rolling restarts: stops one node at a time, and only while the cluster can tolerate the outage.
 
-A cluster node is stopped only while it holds the region's lock and `ok-to-stop` passes. This period
-is called the node's turn. The node keeps the lock until it is ready again or has failed. After a
-failure, `ok-to-stop` fails for the other nodes, so they keep serving with their old settings.
+A cluster node is stopped only while it holds the region's lock and `ok-to-stop` passes. The node
+keeps the lock until it is ready again or has failed. After a failure, `ok-to-stop` fails for the
+other nodes, so they keep serving with their old settings.
 
-A node that is not running does not wait for a turn. Nodes also do not wait if no node of the
+A node that is not running does not wait for the lock. Nodes also do not wait if no node of the
 cluster is ready, because there is no service to protect and a node cannot become ready without its
 peers.
 

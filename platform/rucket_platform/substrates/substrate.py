@@ -96,6 +96,7 @@ class Substrate(Protocol):
         """Return the node's status and process ID, without needing its plan."""
 
     def remove(self, directory: Path, data_dir: Path, *, delete_data: bool) -> None:
-        """Stop and remove the node. Its data and credentials are kept unless `delete_data` is
-        set.
+        """Stop and remove the node.
+
+        Its data and credentials are kept unless `delete_data` is set.
         """

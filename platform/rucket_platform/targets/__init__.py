@@ -8,7 +8,7 @@ Any S3 server can be a target. If none is specified, a local Rucket is started.
     own_server      runs a temporary local server
     own_cluster     runs a temporary local cluster
     own_deployment  runs temporary local regions that replicate
-    leftovers       deletes the buckets that a run created
+    cleanup         deletes the buckets that a run created
     reach           checks that a target responds and accepts its credentials
     choice          the command-line options that select a target
 """

@@ -103,7 +103,8 @@ def enter_host() -> None:
     """Switch from the container's mount namespace to the host's."""
     import ctypes  # noqa: PLC0415 -- some hosts have a Python without it
 
-    # These are loaded later by a path in the container. Other modules are found through its root.
+    # Import these modules now, because their paths exist only in the container. Other modules are
+    # found through a descriptor of the container's root.
     for name in ("encodings.idna", "zlib"):
         importlib.import_module(name)
     inside = os.open("/", os.O_PATH)

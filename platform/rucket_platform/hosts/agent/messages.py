@@ -51,7 +51,7 @@ class Directory(TypedDict):
     """A directory that a node writes to.
 
     Attributes:
-        role: The data directory, a further device for blobs, or the target of scheduled
+        role: The data directory, an additional blob device, or the target of scheduled
             backups.
         allow_root_disk: Whether the stack file allows the directory to be on the root disk.
         is_bind_mounted: Whether the unit exposes the directory below a hidden parent.
@@ -281,7 +281,7 @@ class Service(TypedDict):
         home: A directory without which the service counts as not installed.
         texts: The configuration files by relative path.
         health: The URL of the readiness check.
-        digest: Identifies all other fields.
+        digest: A hash of all other fields.
     """
 
     name: str

@@ -27,7 +27,7 @@ def covering(port: int, service_lines: str, timeout_s: float) -> Iterator[bool]:
 
     The result is False if either release cannot share the port, or if nothing listens there yet.
     """
-    stop()  # an interrupted deployment may have left one
+    stop()  # an interrupted deployment may have left a standby running
     before = listener_count(port)
     if not before or not system.is_unit_active("rucket-front"):
         yield False

@@ -43,7 +43,7 @@ def _url_of(alias: str) -> str:
     if alias == "local":
         return _DEFAULT_URL
     raise SystemExit(
-        f"mc: the alias {alias} is unknown. Use the alias 'local', or run 'mc alias set' first"
+        f"mc: the alias {alias} is unknown. Use the alias 'local', or run `mc alias set` first"
     )
 
 

@@ -150,4 +150,6 @@ class IamClient:
                 status, details.get("Code", ""), details.get("Message", "")
             ) from error
         except BotoCoreError as error:
-            raise ServerUnreachable(f"{self._endpoint} does not respond: {error}") from error
+            raise ServerUnreachable(
+                f"the IAM API at {self._endpoint} is not responding: {error}"
+            ) from error

@@ -99,4 +99,4 @@ class BreakableHost:
             wait_until(is_cleared, timeout_s=_BACK_TIMEOUT_S, what=f"{title} to be back")
             wait_until(is_ready, timeout_s=_BACK_TIMEOUT_S, what=f"the node of {title} to be ready")
         except (SubstrateError, WaitTimeout) as error:
-            raise FaultError(f"after {fault}: {error}") from error
+            raise FaultError(f"recovery from the fault '{fault}' failed: {error}") from error

@@ -99,7 +99,7 @@ def regions_of(
     for node in regions.nodes:
         place = (node.host, node.port)
         if place in seen:
-            raise LoadBalancerError(f"{node.endpoint} is named twice")
+            raise LoadBalancerError(f"node {node.endpoint} is listed twice")
         if place == bind:
             raise LoadBalancerError(
                 f"{node.endpoint} is the load balancer's own address (--bind), so it cannot be "
@@ -114,7 +114,7 @@ def _address(text: str) -> tuple[str, int]:
         url = urlsplit(f"//{text}")
         host, port = url.hostname, url.port
     except ValueError as error:
-        raise argparse.ArgumentTypeError(f"{text}: {error}") from None
+        raise argparse.ArgumentTypeError(f"invalid address {text}: {error}") from None
     if not host or not port or url.netloc != text or url.username is not None:
         raise argparse.ArgumentTypeError(
             f"{text!r} is not a valid address. Use the form HOST:PORT, such as 127.0.0.1:9100"
@@ -125,7 +125,9 @@ def _address(text: str) -> tuple[str, int]:
 def _region(text: str) -> Region:
     name, _, endpoints = text.partition("=")
     if not name or not endpoints or "/" in name:
-        raise argparse.ArgumentTypeError(f"{text!r} must have the form NAME=URL or NAME=URL,URL")
+        raise argparse.ArgumentTypeError(
+            f"{text!r} is not a valid region. Use the form NAME=URL or NAME=URL,URL"
+        )
     return Region(name, tuple(_node(endpoint) for endpoint in endpoints.split(",")))
 
 
@@ -134,7 +136,7 @@ def _node(endpoint: str) -> Node:
         url = urlsplit(endpoint)
         host, port = url.hostname, url.port or _PORTS.get(url.scheme)
     except ValueError as error:
-        raise argparse.ArgumentTypeError(f"{endpoint}: {error}") from None
+        raise argparse.ArgumentTypeError(f"invalid node endpoint {endpoint}: {error}") from None
     has_more = url.path.strip("/") or url.query or url.fragment or url.username is not None
     if not host or port is None or url.scheme not in _PORTS or has_more:
         raise argparse.ArgumentTypeError(

@@ -51,7 +51,7 @@ def listing_problems(
                     "exist at that time"
                 )
         problems += [
-            f"{key}, which no client wrote, is in {_named(listing)}"
+            f"the key {key}, which no client wrote, appears in {_named(listing)}"
             for key in sorted(listing.keys - operations.keys())
         ]
     return problems

@@ -200,8 +200,8 @@ def _problems(facts: messages.Facts, needs: HostNeeds, release: str) -> Iterator
     owner = facts["owner"]
     if owner is not None and owner != needs.owner:
         yield (
-            f"the host has {describe_owner(owner)}. Choose another host, or remove that "
-            "installation first."
+            f"the host is already used by {describe_owner(owner)}. Choose another host, or "
+            "remove that installation first."
         )
     if facts["taken_ports"]:
         ports = ", ".join(map(str, facts["taken_ports"]))

@@ -182,7 +182,10 @@ class HostNodes:
         settings = plan.node.settings
         found = _observe(plan)
         if found["pid"] and found["release"] != plan.release:
-            refusal = f"node {plan.node.region}/{plan.node.name} keeps its release"
+            refusal = (
+                f"node {plan.node.region}/{plan.node.name} was not switched to the requested "
+                "release"
+            )
             require_others_on_old_releases(plan, neighbours, refusal)
         request: messages.ApplyRequest = {
             "owner": plan.owner(),
@@ -260,7 +263,7 @@ def require_others_on_old_releases(
         if ready and missing:
             remedy = " ".join(filter(None, map(neighbours.host_problem, missing)))
             raise SubstrateError(
-                f"{refusal}: {', '.join(missing)} isn't ready. "
+                f"{refusal}: node {', '.join(missing)} isn't ready. "
                 f"{remedy or 'Restore the unavailable nodes first.'}"
             ) from None
 
@@ -291,7 +294,7 @@ def _certify(plan: HostPlan, certificate: Certificate, neighbours: HostNeighbour
     if not call(plan.host, messages.CERTIFY, request)["needs_turn"]:
         return
     request["has_turn"] = True
-    refusal = f"node {plan.node.region}/{plan.node.name} keeps its old certificate"
+    refusal = f"the certificate of node {plan.node.region}/{plan.node.name} was not replaced"
     with wait_to_stop(plan.node, neighbours, refusal):
         try:
             call(plan.host, messages.CERTIFY, request)

@@ -139,7 +139,9 @@ def compile_folder(folder: Path, python_version: tuple[int, int], destination: s
         check=False,
     )
     if done.returncode != 0:
-        raise ImageError("compiling failed:\n" + "\n".join(done.stdout.splitlines()[-15:]))
+        raise ImageError(
+            "bytecode compilation failed:\n" + "\n".join(done.stdout.splitlines()[-15:])
+        )
 
 
 def remove(folder: Path) -> None:

@@ -138,5 +138,7 @@ def _derived(connection: Connection, user: str, number: int) -> AccessKeyPair:
 def _split(resource_id: str) -> tuple[str, str]:
     user, separator, access_key_id = resource_id.rpartition("/")
     if not separator or not user or not access_key_id:
-        raise ResourceRefused(f"{resource_id!r} is not USER/ACCESS_KEY_ID")
+        raise ResourceRefused(
+            f"{resource_id!r} is not a valid resource ID. Use the form USER/ACCESS_KEY_ID"
+        )
     return user, access_key_id

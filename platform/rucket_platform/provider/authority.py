@@ -105,7 +105,7 @@ def certificate_problem(given: Identity, names: Iterable[str]) -> str:
         if name not in known and (_is_address(name) or wildcard not in known):
             return (
                 f"is not valid for {name}, which clients use to reach a node. It is valid for "
-                f"{', '.join(sorted(known)) or 'nobody'}"
+                f"{', '.join(sorted(known)) or 'no names'}"
             )
     return ""
 
@@ -157,7 +157,7 @@ def _read(certificate: str) -> x509.Certificate:
 def _private_key(key: str) -> ec.EllipticCurvePrivateKey:
     found = _any_private_key(key)
     assert isinstance(found, ec.EllipticCurvePrivateKey), (
-        "the stack's own keys are elliptic-curve keys"
+        "a key that the stack generated must be an elliptic-curve key"
     )
     return found
 

@@ -198,7 +198,9 @@ def _check_membership(old: RegionLayout, new: RegionLayout, found: DeployedRegio
     if before <= after or len(before & after) >= MEMBER_COUNT_MIN:
         return
     if before & after:
-        raise _refusal(old, rows.MEMBERSHIP, f"Its nodes are {', '.join(sorted(before))}.")
+        raise _refusal(
+            old, rows.MEMBERSHIP, f"The region's current nodes are {', '.join(sorted(before))}."
+        )
     if old.name not in lost_regions():
         raise _refusal(old, rows.MEMBERSHIP, how_to_give_up([old.name]))
 
@@ -207,7 +209,7 @@ def _check_buckets(old: RegionLayout, new: RegionLayout, regions: Sequence[Regio
     elsewhere = {name for region in regions if region.replicas for name in region.buckets}
     for name, is_deleted in old.buckets.items():
         if is_deleted and name not in new.buckets and name in elsewhere:
-            raise _refusal(old, rows.BUCKET_MOVE, f"The bucket is {name}.")
+            raise _refusal(old, rows.BUCKET_MOVE, f"The affected bucket is {name}.")
 
 
 def _check_identities(old: RegionLayout, regions: Sequence[RegionLayout]) -> None:

@@ -94,7 +94,7 @@ def leave_cluster_peers(
     if cannot_drain and not is_lost:
         _wait_until_expendable(client, name)
     client.remove_node(name, is_lost=cannot_drain)
-    tell(f"draining {name} before removing it from its region")
+    tell(f"draining node {name} before removing it from its region")
     try:
         wait_until(
             lambda: name not in client.node_names(),
@@ -103,8 +103,8 @@ def leave_cluster_peers(
         )
     except WaitTimeout as error:
         raise ResourceRefused(
-            f"{name} is still leaving its region and must keep running until it is drained. Run "
-            "`up` again. `rucket cluster rebalance` shows the progress."
+            f"node {name} is still leaving its region and must keep running until it is drained. "
+            "Run `up` again. `rucket cluster rebalance` shows the progress."
         ) from error
     if not is_lost:
         _wait_until_expendable(client, name)
@@ -128,7 +128,7 @@ def _wait_until_expendable(client: AdminClient, name: str) -> None:
 
     wait_until_clear(
         find,
-        title=f"Waiting to remove {name}",
+        title=f"Waiting to remove node {name}",
         wait_timeout_s=_SAFETY_TIMEOUT_S,
         refuse=lambda reason: ResourceRefused(
             f"The data of node {name} was not deleted, because the cluster still needs it. "

@@ -73,7 +73,7 @@ class LeavingHosts:
             if response is None
         ]
         if unresponsive:
-            raise SubstrateError(f"{', '.join(unresponsive)} can't be restarted")
+            raise SubstrateError(f"node {', '.join(unresponsive)} can't be restarted")
 
     def _send_request(self, node: Properties, settings: Mapping[str, Any]) -> GeoStatus | None:
         if not settings.get(GEO):

@@ -88,7 +88,7 @@ class NodeKind:
             if not is_unknown(inputs[key]) and not Path(inputs[key]).is_absolute():
                 wrong[key] = "the value must be an absolute path"
         if not is_unknown(inputs["data"]) and inputs["data"] not in tuple(DataRemoval):
-            wrong["data"] = "the value must be keep or delete"
+            wrong["data"] = "the value must be `keep` or `delete`"
         if inputs["access_key_id"] == DEFAULT_ACCESS_KEY_ID and not is_loopback(inputs["bind"]):
             wrong["access_key_id"] = "the default credentials are allowed on loopback only"
         if inputs["access_key_id"] == DEFAULT_ACCESS_KEY_ID and inputs.get("image") is not None:

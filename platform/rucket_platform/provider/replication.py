@@ -86,7 +86,9 @@ class ReplicationKind:
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
         """Check whether the secrets file still matches the state."""
         if not state:
-            raise ResourceRefused(f"{resource_id} can't be imported. Set replicate: true instead.")
+            raise ResourceRefused(
+                f"{resource_id} can't be imported. Set `replicate: true` instead."
+            )
         is_stored = _stored(Path(inputs["directory"])) == _kept(state)
         return Found({**_state(inputs, state), "stored": is_stored}, inputs)
 

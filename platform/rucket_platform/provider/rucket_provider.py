@@ -116,7 +116,7 @@ class RucketProvider(Provider):
         if given and not is_unknown(args):
             missing = [key for key in _CONNECTION_KEYS if key not in given]
             if missing:
-                raise ResourceRefused(f"the provider's {missing[0]} is missing")
+                raise ResourceRefused(f"the provider setting {missing[0]} is missing")
             connection = Connection(
                 **{key: str(args[key]) for key in _CONNECTION_KEYS},
                 other_endpoints=tuple(str(args.get("other_endpoints") or "").split()),

@@ -103,7 +103,9 @@ def _read_tags(tags: Mapping[str, object], path: str) -> Document:
         if not 1 <= len(key) <= _TAG_KEY_LENGTH_MAX:
             raise TopologyError(place, f"a tag key must have 1 to {_TAG_KEY_LENGTH_MAX} characters")
         if len(value) > _TAG_VALUE_LENGTH_MAX:
-            raise TopologyError(place, f"has over {_TAG_VALUE_LENGTH_MAX} characters")
+            raise TopologyError(
+                place, f"a tag value must have at most {_TAG_VALUE_LENGTH_MAX} characters"
+            )
         if key.lower().startswith("aws:"):
             raise TopologyError(place, "the tag prefix aws: is reserved by S3")
     return dict(tags)
@@ -190,7 +192,9 @@ def _check_encryption(encryption: Document, path: str) -> None:
     if default["SSEAlgorithm"] not in ("AES256", "aws:kms"):
         raise TopologyError(f"{place}.SSEAlgorithm", "the value must be AES256 or aws:kms")
     if "KMSMasterKeyID" in default and default["SSEAlgorithm"] == "AES256":
-        raise TopologyError(f"{place}.KMSMasterKeyID", "this field requires SSEAlgorithm: aws:kms")
+        raise TopologyError(
+            f"{place}.KMSMasterKeyID", "this field requires `SSEAlgorithm: aws:kms`"
+        )
 
 
 def _check_cors(cors: Document, path: str) -> None:
@@ -209,7 +213,8 @@ def _check_cors(cors: Document, path: str) -> None:
             for number, text in enumerate(rule.get(part, [])):
                 if text.count("*") > wildcards_max:
                     raise TopologyError(
-                        f"{place}.{part}[{number}]", f"may have {wildcards_max or 'no'} '*'"
+                        f"{place}.{part}[{number}]",
+                        f"the value has too many '*' wildcards (the limit is {wildcards_max})",
                     )
 
 
@@ -255,7 +260,7 @@ def _check_lifecycle_rule(rule: Document, path: str) -> None:
     noncurrent = rule.get("NoncurrentVersionExpiration", {})
     place = f"{path}.NoncurrentVersionExpiration"
     if "NoncurrentVersionExpiration" in rule and not noncurrent:
-        raise TopologyError(place, "needs NoncurrentDays")
+        raise TopologyError(place, "this action needs NoncurrentDays")
     _check_range(noncurrent, "NoncurrentDays", (1, None), place)
     if "AbortIncompleteMultipartUpload" in rule:
         place = f"{path}.AbortIncompleteMultipartUpload"

@@ -46,7 +46,7 @@ def _s3() -> ServiceModel:
 
 def _shape(operation: str, parameter: str) -> Shape:
     shape = _s3().operation_model(operation).input_shape
-    assert shape is not None, "each supported operation has an input document"
+    assert shape is not None, "each supported operation must have an input document"
     return shape.members[parameter]
 
 

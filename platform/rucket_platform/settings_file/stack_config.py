@@ -125,7 +125,7 @@ def _hosts(stack: declared.Stack) -> tuple[Host, ...]:
             "hosts", "this field is missing. List the machines that the nodes will run on."
         )
     if stack.substrate != "hosts" and stack.hosts:
-        raise TopologyError("hosts", "needs substrate: hosts")
+        raise TopologyError("hosts", "this field requires `substrate: hosts`")
     return tuple(
         Host(**dict(host, address=host.name if host.address is None else host.address))
         for host in stack.hosts
@@ -208,7 +208,8 @@ def _pods(region: declared.Region, path: str, substrate: str) -> Pods | None:
         return None
     if substrate not in ("kubernetes", "hosts"):
         raise TopologyError(
-            f"{path}.kubernetes", "requires `substrate: kubernetes` or `substrate: hosts`"
+            f"{path}.kubernetes",
+            "this field requires `substrate: kubernetes` or `substrate: hosts`",
         )
     if region.nodes:
         raise TopologyError(

@@ -78,7 +78,9 @@ def read_toml(path: Path) -> dict[str, Any]:
         return tomllib.loads(text)
     # Invalid TOML, excessive nesting or a huge number.
     except (ValueError, RecursionError) as error:
-        raise UnreadableFile(f"{path} is not TOML: {error}{_hint(text, str(error))}") from None
+        raise UnreadableFile(
+            f"{path} is not valid TOML: {error}{_hint(text, str(error))}"
+        ) from None
 
 
 def _hint(text: str, message: str) -> str:

@@ -80,7 +80,11 @@ class Commands:
         stack = self._workspace.stack
         self._require_a_region_that_stays()
         changes = self._engine.up()
-        _print(f"{changes} changed; stack {stack} is up" if changes else f"{stack} is up already")
+        _print(
+            f"{changes} resource(s) changed; stack {stack} is up"
+            if changes
+            else f"{stack} is up already"
+        )
         deployment = read_outputs(self._engine.outputs())
         write_authority(deployment, self._workspace.authority_file)
         for line in lines_for_all(deployment):
@@ -98,7 +102,11 @@ class Commands:
         stack = self._workspace.stack
         self._require_a_region_that_stays()
         changes = self._engine.preview()
-        _print(f"{changes} would change in stack {stack}" if changes else f"{stack} is up to date")
+        _print(
+            f"{changes} resource(s) would change in stack {stack}"
+            if changes
+            else f"{stack} is up to date"
+        )
         return 0
 
     def _require_a_region_that_stays(self) -> None:
@@ -154,7 +162,7 @@ class Commands:
             if NEWER_FORMAT not in str(error):
                 raise
             raise StackError(
-                f"{error}\nthe upgrade is finished, so {before} can no longer read the data. To "
+                f"{error}\nthe upgrade is finalized, so {before} can no longer read the data. To "
                 "roll back, restore a backup from before the upgrade. See "
                 "docs/operations/backup.md."
             ) from error
@@ -175,7 +183,7 @@ class Commands:
         """Destroy the stack, keeping or deleting its data as declared."""
         removed = self._engine.destroy()
         self._workspace.authority_file.unlink(missing_ok=True)
-        _print(f"{removed} removed; stack {self._workspace.stack} is down")
+        _print(f"{removed} resource(s) removed; stack {self._workspace.stack} is down")
         return 0
 
     def status(self) -> int:
@@ -197,7 +205,7 @@ class Commands:
         if watching is not None:
             states.append(watching.status)
             urls = " ".join(filter(None, (watching.prometheus, watching.grafana)))
-            urls += f" by {watching.tunnel}" if watching.tunnel else ""
+            urls += f" via {watching.tunnel}" if watching.tunnel else ""
             console.print(f"\nmonitoring {urls} {watching.status.value}", highlight=False)
         if certificates_due(resources):
             up = command("up", self._workspace.stack)

@@ -121,7 +121,9 @@ def find_region(regions: tuple[RegionOutputs, ...], name: str | None) -> RegionO
     if name is None:
         if len(regions) == 1:
             return regions[0]
-        raise StackError(f"the stack has several regions. Set REGION to one of {known}")
+        raise StackError(
+            f"the stack has several regions. Set `--region` (or REGION with make) to one of {known}"
+        )
     for region in regions:
         if region.name == name:
             return region

@@ -33,8 +33,8 @@ def line_for_unfinished(names: list[str], stack: str, *, has_rollback: bool) -> 
     """
     back = f"`{command('rollback', stack)}`" if has_rollback else "the previous release"
     return (
-        f"upgrade of {', '.join(names)} not finished: run `{command('finish', stack)}` when "
-        f"you have verified the new release. Until then, you can roll back with {back}"
+        f"the upgrade of {', '.join(names)} is not finalized: run `{command('finish', stack)}` "
+        f"when you have verified the new release. Until then, you can roll back with {back}"
     )
 
 
@@ -54,7 +54,7 @@ def finish_upgrades(regions: Iterable[RegionOutputs]) -> Iterator[str]:
             was_finished = client.is_upgrade_finished()
             if not was_finished:
                 client.finish_upgrade()
-        yield f"{region.name}: the upgrade {'was' if was_finished else 'is'} finished"
+        yield f"{region.name}: the upgrade {'was already' if was_finished else 'is'} finalized"
 
 
 def _require_one_release(regions: Iterable[RegionOutputs]) -> None:

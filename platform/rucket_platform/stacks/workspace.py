@@ -168,7 +168,9 @@ def open_workspace(stack: str | None) -> Workspace:
 def missing_stack_file(workspace: Workspace) -> StackError:
     """Return the error for a missing stack file, listing the available stacks."""
     known = ", ".join(stack_files(workspace.stack_file.parent)) or "(none)"
-    return StackError(f"there is no {workspace.stack_file}. Available stacks: {known}")
+    return StackError(
+        f"the stack file {workspace.stack_file} does not exist. Available stacks: {known}"
+    )
 
 
 def _has_own_backend(workspace: Workspace) -> bool:

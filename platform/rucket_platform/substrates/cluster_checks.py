@@ -159,5 +159,5 @@ class _Cluster:
         problems = list(filter(None, map(self._neighbours.host_problem, down)))
         remedy = " ".join(problems) or "Restore the unavailable nodes first."
         return Obstacle(
-            f"{', '.join(down)} isn't ready. {reason} {remedy}", is_host_off=bool(problems)
+            f"Node {', '.join(down)} isn't ready. {reason} {remedy}", is_host_off=bool(problems)
         )

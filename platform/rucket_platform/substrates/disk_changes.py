@@ -210,7 +210,7 @@ class _DiskChange:
         self._disks.run(_with_layout(self._plan, replace(self._planned, devices=devices)))
         wait_until_clear(
             lambda: self._obstacle_to_removing(readable),
-            title=f"Draining a disk of {self._plan.name}",
+            title=f"Draining a disk of node {self._plan.name}",
             wait_timeout_s=self._plan.start_timeout_s,
             refuse=self._refusal,
         )
@@ -250,7 +250,7 @@ class _DiskChange:
     def _rebuild(self) -> None:
         plan, disks = self._plan, self._disks
         find = RedundancyWatch(plan.name, self._members, self._neighbours).obstacle_to_erasing
-        title = f"Waiting to rebuild {plan.name}"
+        title = f"Waiting to rebuild node {plan.name}"
         with when_clear(
             find,
             title=title,
@@ -297,7 +297,7 @@ def _wait_for_backfill(plan: NodePlan, members: Sequence[str], neighbours: Neigh
 
     wait_until_clear(
         RedundancyWatch(plan.name, members, neighbours).obstacle_to_finishing,
-        title=f"Backfilling {plan.name}",
+        title=f"Backfilling node {plan.name}",
         wait_timeout_s=plan.start_timeout_s,
         refuse=refuse,
     )

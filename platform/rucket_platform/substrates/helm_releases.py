@@ -148,7 +148,9 @@ def _helm(
             timeout=timeout_s,
         )
     except subprocess.TimeoutExpired as error:
-        raise SubstrateError(f"{plan.pods.title}: no response within {timeout_s:.0f} s") from error
+        raise SubstrateError(
+            f"{plan.pods.title}: Helm did not respond within {timeout_s:.0f} s"
+        ) from error
 
 
 def _info(plan: ReleasePlan) -> dict[str, Any] | None:

@@ -64,7 +64,9 @@ class Pods:
                 timeout=_TIMEOUT_S,
             )
         except subprocess.TimeoutExpired as error:
-            raise SubstrateError(f"{self.title}: no response within {_TIMEOUT_S:.0f} s") from error
+            raise SubstrateError(
+                f"{self.title}: kubectl did not respond within {_TIMEOUT_S:.0f} s"
+            ) from error
         if done.returncode != 0:
             raise SubstrateError(f"{self.title}: {done.stderr.strip()}")
         return done.stdout
@@ -112,7 +114,9 @@ class Pods:
         try:
             return dict(json.loads(text))
         except (ValueError, TypeError) as error:
-            raise SubstrateError(f"{self.title}: {text[:200]}") from error
+            raise SubstrateError(
+                f"{self.title}: kubectl did not return a JSON object: {text[:200]}"
+            ) from error
 
 
 def is_ready(pod: Mapping[str, Any]) -> bool:

@@ -87,7 +87,7 @@ def wait_to_restart(plan: NodePlan, neighbours: Neighbours) -> Iterator[bool]:
         with neighbours.deployment_lock():
             yield False
     elif _must_wait_to_stop(plan, neighbours):
-        title = f"node {plan.region}/{plan.name} was left unchanged: it has to restart, but cannot"
+        title = f"node {plan.region}/{plan.name} was left unchanged: it cannot be restarted safely"
         with wait_to_stop(plan, neighbours, title):
             yield True
     else:
@@ -126,7 +126,7 @@ def wait_to_stop(plan: NodePlan, neighbours: Neighbours, refusal: str) -> Iterat
 
     with when_clear(
         partial(obstacle_to_stopping, plan.name, members, neighbours),
-        title=f"Waiting to stop {plan.name}",
+        title=f"Waiting to stop node {plan.name}",
         wait_timeout_s=plan.start_timeout_s,
         refuse=refuse,
         lock=neighbours.region_lock,

@@ -21,7 +21,7 @@ _ATTEMPTS_MAX = 2
 def remove_bucket(connection: Connection, bucket: str, progress: Progress) -> None:
     """Delete a run's bucket and its contents. A failure is reported to `progress`."""
     if reason := _reason_to_leave(connection, bucket):
-        progress.say(f"left behind on {connection.endpoint}: {reason}")
+        progress.say(f"a test bucket was left behind on {connection.endpoint}: {reason}")
 
 
 def remove_buckets(connections: Iterable[Connection], prefix: str, progress: Progress) -> None:
@@ -43,7 +43,7 @@ def remove_buckets(connections: Iterable[Connection], prefix: str, progress: Pro
         for name in names:
             reasons[name] = _reason_to_leave(connection, name)
     for reason in filter(None, reasons.values()):
-        progress.say(f"left behind: {reason}")
+        progress.say(f"a test bucket was left behind: {reason}")
 
 
 def _reason_to_leave(connection: Connection, bucket: str) -> str:

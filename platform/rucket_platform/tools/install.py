@@ -111,7 +111,7 @@ def _fill(directory: Path, progress: Progress, releases_url: str) -> str:
         return "official release"
     for stale in directory.iterdir():
         shutil.rmtree(stale) if stale.is_dir() else stale.unlink()
-    title = f"building Pulumi {PULUMI_VERSION} from Go modules, once"
+    title = f"building Pulumi {PULUMI_VERSION} from Go modules (first run only)"
     with progress.step(title, usually="4 to 7 minutes on 2 cores") as show:
         build_from_modules(directory, show)
     return "build from Go modules"

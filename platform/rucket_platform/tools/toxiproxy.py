@@ -25,7 +25,7 @@ def ensure_toxiproxy(progress: Progress) -> Path:
     if os.access(kept, os.X_OK):
         return kept
     kept.parent.mkdir(parents=True, exist_ok=True)
-    title = f"building toxiproxy {TOXIPROXY.version} from its Go module, once"
+    title = f"building toxiproxy {TOXIPROXY.version} from its Go module (first run only)"
     with (
         tempfile.TemporaryDirectory(dir=kept.parent, prefix="installing-") as draft,
         progress.step(title, usually="under a minute") as show,

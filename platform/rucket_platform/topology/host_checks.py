@@ -77,7 +77,7 @@ def check_host(host: Host, path: str) -> None:
         "private_address": (_ADDRESS, "an IP address or a name"),
         "user": (_USER, "the name of a user"),
         "jump_host": (_JUMP_HOST, "USER@HOST:PORT, as for `ssh -J`"),
-        "location": (_LOCATION, "as zone=a,rack=7"),
+        "location": (_LOCATION, "a location such as zone=a,rack=7"),
         "host_key": (_HOST_KEY, "a public key, as `ssh-keyscan` prints it after the address"),
         "runtime": (_RUNTIME, "python, podman or docker"),
     }
@@ -105,12 +105,13 @@ def _check_endpoint_hosts(topology: Topology, with_nodes: Collection[str]) -> No
 
 def _refuse_hosts(topology: Topology) -> None:
     if topology.endpoint_hosts:
-        raise TopologyError("endpoint.hosts", "needs substrate: hosts")
+        raise TopologyError("endpoint.hosts", "this field requires `substrate: hosts`")
     for region_position, region in enumerate(topology.regions):
         for position, node in enumerate(region.nodes):
             if node.host is not None:
                 raise TopologyError(
-                    f"regions[{region_position}].nodes[{position}].host", "needs substrate: hosts"
+                    f"regions[{region_position}].nodes[{position}].host",
+                    "this field requires `substrate: hosts`",
                 )
 
 

@@ -170,7 +170,7 @@ def _check_list(items: Sequence[str], count_max: int | None, path: str) -> None:
         )
     for item, count in Counter(items).items():
         if count > 1:
-            raise TopologyError(path, f"lists {item!r} twice. Remove the duplicate.")
+            raise TopologyError(path, f"this field lists {item!r} twice. Remove the duplicate.")
 
 
 def _check_tags(tags: Mapping[str, str], path: str, count_max: int = _TAGS_MAX) -> None:

@@ -30,7 +30,7 @@ def check_monitoring(topology: Topology) -> None:
             raise TopologyError(
                 "monitoring",
                 "this field accepts no options in Kubernetes, because the Prometheus operator "
-                "manages monitoring. Use monitoring: {}",
+                "manages monitoring. Use `monitoring: {}`",
             )
         return
     check_port(monitoring.port, "monitoring.port")
@@ -44,7 +44,7 @@ def check_monitoring(topology: Topology) -> None:
     if monitoring.host is None:
         return
     if not topology.hosts:
-        raise TopologyError("monitoring.host", "needs substrate: hosts")
+        raise TopologyError("monitoring.host", "this field requires `substrate: hosts`")
     if monitoring.host not in {host.name for host in topology.hosts}:
         raise TopologyError(
             "monitoring.host",

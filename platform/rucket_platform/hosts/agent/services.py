@@ -45,8 +45,8 @@ def start(request: StartServicesRequest) -> ServiceStates:
     owner = system.read(place / "stack")
     if owner not in (None, request["stack"]):
         raise Refused(
-            f"the host already has the endpoint of stack {owner}. Choose another host in "
-            "`endpoint`."
+            f"the host already runs the load balancer of stack {owner}. Choose another host "
+            "in `endpoint`."
             if is_front
             else f"the host already monitors stack {owner}. Choose another host in `monitoring`."
         )
@@ -124,10 +124,13 @@ def _replace_unit(service: Service, text: str, timeout_s: float, *, is_covered: 
     system.run("systemctl", "stop", unit, may_fail=True)
     if not is_covered and system.is_port_taken(port):
         raise Refused(
-            f"port {port} is in use there. Stop the program that uses it, or choose another port"
+            f"port {port} is in use on the host. Stop the program that uses it, or choose "
+            "another port"
             if name == "front"
-            else f"port {port} is in use there. If the {name} package started a service, run: "
-            f"systemctl disable --now {name}"
+            else (
+                f"port {port} is in use on the host. If the {name} package started a service, "
+                f"run: systemctl disable --now {name}"
+            )
         )
     other_listeners = standby.listener_count(port)
     system.write(layout.UNITS / f"{unit}.service", text, 0o644)

@@ -344,7 +344,7 @@ def test_a_template_adds_a_valid_statement_and_keeps_the_others(
     assert len(json.loads(text)["Statement"]) == 2
     checked = console.post("/identity/editor/check", params=query, data={"policy": text})
     assert "The policy is valid" in text_of(checked)
-    assert "matches no" not in text_of(checked)
+    assert "does not match any" not in text_of(checked)
 
 
 @pytest.fixture

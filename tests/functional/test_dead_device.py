@@ -112,7 +112,7 @@ def test_a_dead_disk_is_taken_off_the_books(tmp_path: Path) -> None:
         assert f"{len(lost) - 1} blobs are not in the backup" in made.stdout
     verified = run_rucket("verify", "-d", data_dir)
     assert verified.returncode == 0, verified.stdout
-    assert "is forgotten" in verified.stdout
+    assert "was declared lost" in verified.stdout
     restored = run_rucket("restore", str(tmp_path / "backup"), "-d", str(tmp_path / "restored"))
     assert restored.returncode == 0, restored.stderr
     assert run_rucket("verify", "-d", str(tmp_path / "restored")).returncode == 0

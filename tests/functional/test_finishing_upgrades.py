@@ -118,7 +118,7 @@ def test_a_server_goes_back_to_the_release_before_until_its_upgrade_is_finished(
         region = RegionOutputs("eu", (server.endpoint,), (), *_SIGNED_AS)
         assert "isn't finalized: you can finalize it now" in finish(server, "--dry-run").stdout
         assert unfinished_regions([region]) == ["eu"]
-        assert list(finish_upgrades([region])) == ["eu: the upgrade is finished"]
+        assert list(finish_upgrades([region])) == ["eu: the upgrade is finalized"]
         assert unfinished_regions([region]) == []
         again = finish(server)
         assert again.returncode == 0, again.stderr

@@ -21,11 +21,11 @@ def test_an_upgrade_that_is_finished_has_no_way_back(tmp_path: Path) -> None:
         del deployment.host["eu-2"], deployment.host["eu-3"]
         terminal.type("make up")
         told = terminal.type(f"RUCKET_RELEASE={deployment.plant_next_release()} make up").out
-        assert "upgrade of eu not finished" in told
+        assert "upgrade of eu is not finalized" in told
 
         told = terminal.type("make finish STACK=hosts").out
 
-        assert "eu: the upgrade is finished" in told
+        assert "eu: the upgrade is finalized" in told
         before = deployment.pids()
         refused = terminal.type("make rollback STACK=hosts", expect=FAILED).err
         assert "restore a backup from before the upgrade" in refused

@@ -107,7 +107,7 @@ def test_a_silent_host_is_named_before_anything_changes(deployment: Deployment) 
     assert f"host host-eu-3 ({address}): the host can't be reached" in refused
     assert "nothing was changed" in refused
     refused = deployment.terminal.type("make reboot STACK=hosts", expect=FAILED).err
-    assert "host host-eu-1 wasn't rebooted: eu-3 isn't ready" in refused
+    assert "host host-eu-1 wasn't rebooted: Node eu-3 isn't ready" in refused
     deployment.clients()[0].put_object(Bucket="photos", Key="dog.jpg", Body=b"woof")
     deployment.machines.restart(address)
     wait_for_node(address)
@@ -245,7 +245,7 @@ def test_an_upgrade_goes_back_until_it_is_finished(deployment: Deployment) -> No
 
     told = deployment.terminal.type(f"RUCKET_RELEASE={next_release} make up").out
 
-    assert "upgrade of eu not finished: run `make finish STACK=test`" in told
+    assert "upgrade of eu is not finalized: run `make finish STACK=test`" in told
     first = deployment.clients()[0]
     create_bucket(first, "upgraded")
     first.put_object(Bucket="upgraded", Key="new.jpg", Body=bytes(100_000))

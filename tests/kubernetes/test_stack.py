@@ -130,13 +130,13 @@ def test_an_upgrade_goes_back_until_it_is_finished(
     topology["image"] = NEXT_IMAGE
     project.declare(topology)
 
-    assert "upgrade of eu, us not finished" in shell.type("make up").out
-    assert shell.type("make finish STACK=kubernetes").out.count("is finished") == len(REGIONS)
+    assert "upgrade of eu, us is not finalized" in shell.type("make up").out
+    assert shell.type("make finish STACK=kubernetes").out.count("is finalized") == len(REGIONS)
 
     project.declare({**topology, "start_timeout_s": 90})
-    assert "the upgrade is finished, so" in shell.type("make rollback", expect=2).err
+    assert "the upgrade is finalized, so" in shell.type("make rollback", expect=2).err
     project.declare(topology)
-    assert "not finished" not in shell.type("make up").out
+    assert "not finalized" not in shell.type("make up").out
     assert set(_images()) == {NEXT_IMAGE}
 
 

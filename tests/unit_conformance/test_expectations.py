@@ -82,7 +82,7 @@ def test_a_file_of_expectations_is_read_back_as_written(cause: str, tests: set[s
         ("selection = 'D9'\ncount_max = 0", "is not a valid expectations file"),
         ("count_max = 0", "is not a valid expectations file"),
         ("[[known]]", "is not a valid expectations file"),
-        ("= 1", "is not TOML"),
+        ("= 1", "is not valid TOML"),
     ],
 )
 def test_expectations_that_don_t_hold_together_are_refused(

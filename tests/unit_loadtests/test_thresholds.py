@@ -65,7 +65,7 @@ def test_a_file_of_thresholds_is_read(tmp_path: Path) -> None:
     ("text", "reason"),
     [
         ("", "has no thresholds"),
-        ("[", "is not TOML"),
+        ("[", "is not valid TOML"),
         ("[operation.GetObject]", "unsupported table operation"),
         ("[operations]\nGetObject = 3", "is not a table"),
         ("[total]\np98_ms_max = 3", "unknown threshold p98_ms_max"),

@@ -120,7 +120,7 @@ def test_a_front_is_a_service_that_may_take_a_low_port(
     assert f"ExecStart={shlex.join([sys.executable, '--bind', '0.0.0.0:443'])}\n" in unit
     assert right in unit
     assert ("DynamicUser=yes\n" in unit) == (engine is None)
-    with pytest.raises(Refused, match="already has the endpoint of stack test"):
+    with pytest.raises(Refused, match="already runs the load balancer of stack test"):
         services.start({**request, "stack": "other"})
     service["programs"] = [["/opt/rucket/0/bin/rucket-front"]]
     with pytest.raises(Refused, match="the release has no load balancer"):

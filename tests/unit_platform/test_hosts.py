@@ -165,7 +165,7 @@ def test_fit_hosts_lack_nothing() -> None:
         ),
         (
             {"owner": {"stack": "other", "region": "eu", "node": "eu-7"}},
-            "the host has node eu/eu-7 of stack other",
+            "the host is already used by node eu/eu-7 of stack other",
         ),
     ],
 )

@@ -171,5 +171,5 @@ esac
     assert not (helm / "finished").exists()
     (helm / "kubectl_answer").write_text(script.replace("pod/eu-0", "pod/none"))
 
-    assert list(finish_upgrades([region])) == ["eu: the upgrade is finished"]
+    assert list(finish_upgrades([region])) == ["eu: the upgrade is finalized"]
     assert (helm / "finished").exists()

@@ -110,7 +110,7 @@ def test_a_setting_that_the_server_refuses_costs_one_member(members: Members) ->
     left = [str(outcome) for outcome in after if not isinstance(outcome, NodeStartFailed)]
     alive = [psutil.pid_exists(seen.pid) for seen in before]
     assert sorted(failed) == [False, False, True]
-    assert all("was left unchanged: it has to restart" in text for text in left)
+    assert all("was left unchanged: it cannot be restarted safely" in text for text in left)
     assert alive == [not one for one in failed]
     assert [seen.status for seen in members.ensure()] == [NodeStatus.RUNNING] * 3
 

@@ -61,5 +61,5 @@ def test_no_upgrade_is_finished_before_all_nodes_have_it(before: int | None) -> 
 
         told = list(finish_upgrades([region("eu", new), region("us", new)]))
 
-    assert told == ["eu: the upgrade is finished", "us: the upgrade is finished"]
+    assert told == ["eu: the upgrade is finalized", "us: the upgrade is finalized"]
     assert finished == ["/_cluster/upgrade"] * 2

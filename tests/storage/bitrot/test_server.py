@@ -100,7 +100,7 @@ def test_a_damaged_blob_is_taken_out_of_reach_and_reported(
 
     assert [user["key"] for user in report["used_by"]] == ["damaged"]
     assert "used by bucket/damaged" in server.log_tail(200)
-    assert _verify(server.data_dir) == (1, ["it is missing"])
+    assert _verify(server.data_dir) == (1, ["the blob is missing"])
     _damage(kept, 500_000 - (0 if path.name == kept.name else HEADERS_SIZE_BYTES))
     kept.rename(server.data_dir / "blobs" / "files" / kept.name[4:6] / kept.name)
     assert _verify(server.data_dir) == (0, [])

@@ -139,7 +139,7 @@ def test_an_unknown_command_is_a_usage_error(command_line: CommandLine) -> None:
         (["-b", "nonsense"], "server.bind: 'nonsense' is not a valid HOST:PORT address"),
         (["-b", "0.0.0.0:9000"], "Set auth.access_key and auth.secret_key"),
         (["-c", "missing.toml"], "missing.toml can't be read"),
-        (["--peers", "a,b"], "cluster.peers[0]: 'a' must have the form NAME=HOST:PORT"),
+        (["--peers", "a,b"], "cluster.peers[0]: the peer 'a' must have the form NAME=HOST:PORT"),
         (["--peers", "a=127.0.0.1:1,b=127.0.0.1:9"], "`peers` lists 2 nodes"),
         (["--node-id=1"], "`peers` is missing"),
     ],

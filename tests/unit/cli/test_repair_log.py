@@ -111,7 +111,7 @@ def test_a_log_in_use_is_not_repaired(command_line: CommandLine, data_dir: Path)
         os.close(lock)
 
     assert ran.exit_code == 2
-    assert "stop it first" in ran.errors
+    assert "this command requires a stopped server" in ran.errors
     assert command_line.run("repair", "log", "-d", str(data_dir.parent)).exit_code == 2
 
 

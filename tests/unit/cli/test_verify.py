@@ -72,14 +72,14 @@ def test_verify_names_what_is_damaged_and_what_repairs_it(
     document = json.loads(ran.output)
     assert not document["is_clean"]
     assert [problem["area"] for problem in document["problems"]] == ["blobs"]
-    assert "upload the objects again" in document["repairs"][0]
+    assert "Upload the objects again" in document["repairs"][0]
 
 
 @pytest.mark.parametrize(
     ("lost", "detail"),
     [
         ("wal/0000000002.wal", "starts at record"),
-        ("rucket.json", "it is missing"),
+        ("rucket.json", "the file is missing"),
         ("keys/sealing.key", "decryption with this node's sealing key failed"),
     ],
 )
@@ -118,7 +118,7 @@ def test_verify_says_that_a_missing_index_will_be_built_again(
     ran = command_line.run("verify", "-d", str(data_dir))
 
     assert ran.exit_code == 0
-    assert "the next start builds it from the log" in ran.output
+    assert "The server will build the index from the log" in ran.output
 
 
 def test_verify_is_refused_where_a_server_runs_or_never_ran(

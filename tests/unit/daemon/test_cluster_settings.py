@@ -50,7 +50,7 @@ def test_a_member_behind_another_address_listens_at_its_own() -> None:
         ({"node_id": "a", "peers": (*PEERS, PEERS[0]), "secret": SECRET}, "the same name"),
         (
             {"node_id": "a", "peers": (*PEERS, "d=10.0.0.2:9003"), "secret": SECRET},
-            "b at 10.0.0.2:9002 and d at 10.0.0.2:9003 would use the same port",
+            "b at 10.0.0.2:9002 and node d at 10.0.0.2:9003 would use the same port",
         ),
         ({"peers": ("a=nowhere:1",)}, "is not an IP address"),
         ({"peers": ("10.0.0.1:9002",)}, "must have the form NAME=HOST:PORT"),
@@ -74,7 +74,7 @@ def test_a_member_behind_another_address_listens_at_its_own() -> None:
         ({"discover": "ec2:a", "secret": SECRET}, "not a discovery source"),
         (
             {"discover": "ec2:a=b", "secret": SECRET},
-            r"needs \[cluster.ec2\]\. .* set url, access_key and secret_key",
+            r"needs \[cluster.ec2\]\. .* settings `url`, `access_key` and `secret_key`",
         ),
         ({"dns_server": "127.0.0.1"}, "is not a valid HOST:PORT address"),
         ({"dns_server": "169.254.169.254:53"}, "is a cloud metadata service, which Rucket never"),

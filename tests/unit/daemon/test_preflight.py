@@ -94,7 +94,7 @@ def test_files_that_root_left_are_named(
         (tmp_path / name).chmod(0o555)
         os.seteuid(NOBODY if user == 0 else user)
 
-        with pytest.raises(DataDirectoryError, match=rf"cannot write to {name}. Use chown -R"):
+        with pytest.raises(DataDirectoryError, match=rf"cannot write to {name}. Use `chown -R`"):
             check_ownership(Path())
     finally:
         os.seteuid(user)

@@ -45,7 +45,7 @@ def test_one_line_names_key_operation_and_address(caplog: pytest.LogCaptureFixtu
     assert first.startswith(
         "GetObject with access key ALICEKEY from 10.0.0.7 is refused with SignatureDoesNotMatch: "
     )
-    assert "59 more since" in second_line
+    assert "59 similar messages were suppressed" in second_line
 
 
 def test_keys_are_found_wherever_requests_have_them(caplog: pytest.LogCaptureFixture) -> None:

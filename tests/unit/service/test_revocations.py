@@ -508,4 +508,6 @@ async def test_verify_finds_a_user_that_contradicts_its_facts(sites: Sites) -> N
         USER.encode(msgspec.structs.replace(team.user, iam=active)),
     )
 
-    assert site.problems() == [f"USERS: it differs from its entity user-inactive-key {team.key_id}"]
+    assert site.problems() == [
+        f"USERS: the user's row does not match the stored attribute user-inactive-key {team.key_id}"
+    ]

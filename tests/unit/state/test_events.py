@@ -142,7 +142,7 @@ def test_what_changed_nothing_is_known_for_long_but_not_for_ever() -> None:
     assert [decode_idle_row(key, b"\x02") for key in keys] == [far - 10, far]
     assert idle_between(index, far - 20, far) == {far - 10, far}
     for first, last in ((5, far), (far, far + 1)):
-        with pytest.raises(ValueError, match="are not stored"):
+        with pytest.raises(ValueError, match="does not have the results"):
             idle_between(index, first, last)
 
 

@@ -320,7 +320,7 @@ def test_verification_finds_counters_that_have_lost_their_quota() -> None:
 
     (problem,) = quota_counters.quota_problems(index, find_bucket(index, "bucket"))
 
-    assert "is (10, None), but its counters enforce None" in problem
+    assert "is (10, None), but the enforced quota is None" in problem
     assert bucket.problems() == [problem]
     bucket.limit(10)
     assert bucket.problems() == []

@@ -108,7 +108,10 @@ def test_every_row_of_every_table_can_be_taken_apart(index: FakeIndex) -> None:
         ),
         (
             lambda index: put_applied_position(index, 70, 1),
-            "OUTCOMES: the index has applied only 70 records",
+            (
+                "OUTCOMES: this command result belongs to a log record that has not been applied "
+                "(the index has applied only 70 records)"
+            ),
         ),
         (
             lambda index: put_garbage(
@@ -122,7 +125,7 @@ def test_every_row_of_every_table_can_be_taken_apart(index: FakeIndex) -> None:
         ),
         (
             lambda index: _put_object(index, 5, Content(None, (Extent(OTHER_ID, 5),))),
-            f"OBJECTS: blob {OTHER_ID.hex()} has no reference row",
+            f"OBJECTS: blob {OTHER_ID.hex()} is in use but has no reference count",
         ),
         (
             lambda index: _put_object(index, 5, Content(b"four")),

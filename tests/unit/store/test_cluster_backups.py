@@ -370,7 +370,7 @@ def test_backups_of_another_store_are_left_alone() -> None:
     """They would be driven out."""
     store, target = _Store(1), _Target()
     store.back_up(target)
-    with pytest.raises(BackupTargetError, match="another store"):
+    with pytest.raises(BackupTargetError, match="already contains backups of a different"):
         store.back_up(target, store="theirs")
 
 

@@ -15,7 +15,7 @@ _NODE = "http://127.0.0.1:9000"
     ("arguments", "words"),
     [
         ((), "--region"),
-        (("--region", _NODE), "must have the form NAME=URL"),
+        (("--region", _NODE), "is not a valid region. Use the form NAME=URL"),
         (("--region", "eu=127.0.0.1:9000"), "is not a valid node endpoint"),
         (("--region", f"eu={_NODE}/bucket"), "is not a valid node endpoint"),
         (("--region", "eu=http://127.0.0.1:99999"), "Port out of range"),
@@ -42,7 +42,7 @@ def test_a_wrong_word_is_told(
             ("--region", f"eu={_NODE}", "--region", "eu=http://127.0.0.1:9001"),
             "eu is specified twice",
         ),
-        (("--region", f"eu={_NODE},{_NODE}/"), "is named twice"),
+        (("--region", f"eu={_NODE},{_NODE}/"), "is listed twice"),
         (
             ("--region", f"eu={_NODE}", "--bind", "127.0.0.1:9000"),
             "the load balancer's own address",

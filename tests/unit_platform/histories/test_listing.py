@@ -59,5 +59,5 @@ def test_a_key_whose_state_is_open_may_be_shown_or_not(history: list[Operation])
 def test_a_key_that_nobody_wrote_is_a_problem() -> None:
     """Listings don't make keys up."""
     assert problems([operation(W, 1, 2)], "k", "ghost") == [
-        "ghost, which no client wrote, is in client's listing of 10.000..11.000 s"
+        "the key ghost, which no client wrote, appears in client's listing of 10.000..11.000 s"
     ]

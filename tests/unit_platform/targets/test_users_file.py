@@ -45,7 +45,7 @@ def test_accounts_come_in_the_order_of_the_file(tmp_path: Path) -> None:
         (GOOD.replace('"AK2"', '""'), r"users\[1\] has no access_key"),
         (GOOD.replace('"AK2"', "7"), "access_key is not a string"),
         ("users = [1]", "is not a table"),
-        ("users = [", "not TOML"),
+        ("users = [", "not valid TOML"),
     ],
 )
 def test_a_wrong_file_is_told_what_is_wrong_without_its_secrets(

@@ -173,9 +173,9 @@ def test_a_failed_sync_fails_the_device_and_all_that_comes() -> None:
     assert [str(error) for error in process.failures] == ["injected"]
     assert process.device.closed_count == 1
     process.device.error = None
-    with pytest.raises(DeviceError, match="has failed"):
+    with pytest.raises(DeviceError, match="syncing blobs to disk failed"):
         process.write()
-    with pytest.raises(DeviceError, match="has failed"):
+    with pytest.raises(DeviceError, match="syncing blobs to disk failed"):
         process.late.sync()
     assert len(process.failures) == 1
     assert process.device.synced == []

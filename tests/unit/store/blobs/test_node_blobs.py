@@ -197,7 +197,7 @@ def test_when_all_are_full_there_is_no_room(devices: Devices) -> None:
     for number in (1, 2, 3):
         devices.break_(number, Fault.READ_ONLY)
     devices.clock.now_ms += 1000
-    with pytest.raises(DeviceUnavailableError, match="no device can store blobs of STANDARD"):
+    with pytest.raises(DeviceUnavailableError, match=r"cannot store new blobs \(STANDARD\)"):
         _write(blobs)
 
 

@@ -172,7 +172,7 @@ def test_a_row_whose_attachment_is_damaged_can_be_overwritten(
 
     with index.snapshot() as snapshot:
         assert snapshot.get_with_attachment(Table.OBJECTS, b"a") == (b"new value", BODY)
-    assert "stored attachments, but the rows reference" in _problems(path)[0]
+    assert "entries, but index rows reference" in _problems(path)[0]
 
 
 @pytest.mark.parametrize("is_removed", [True, False], ids=["removed", "overwritten"])
@@ -191,7 +191,7 @@ def test_a_damaged_rowid_does_not_free_the_attachment_of_another_row(
     with index.snapshot() as snapshot:
         assert snapshot.get_with_attachment(Table.OBJECTS, b"b") == (b"value of b", OTHER)
     assert len(_problems(path)) == 1
-    assert "stored attachments, but the rows reference" in _problems(path)[0]
+    assert "entries, but index rows reference" in _problems(path)[0]
 
 
 _keys = st.sampled_from([b"a", b"b", b"c", b"d"])

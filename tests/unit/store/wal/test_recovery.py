@@ -125,7 +125,7 @@ def test_a_missing_segment_is_refused() -> None:
     """Numbers have no gaps."""
     headers = [SegmentHeader(1, 1, 5, 0, 0), SegmentHeader(3, 9, 5, 0, 0)]
 
-    with pytest.raises(CorruptionError, match="segment 2 is missing"):
+    with pytest.raises(CorruptionError, match=r"segment \(number 2\) is missing"):
         check_succession(["a", "b"], headers)
 
 

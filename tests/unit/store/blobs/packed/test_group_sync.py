@@ -97,5 +97,5 @@ def test_a_failed_sync_fails_all_it_covered_and_all_after() -> None:
 
     assert len(waiters.errors) == 4
     assert file.sync_count == 1
-    with pytest.raises(DeviceError, match="an earlier sync failed"):
+    with pytest.raises(DeviceError, match="an earlier sync of this file failed"):
         group.sync()

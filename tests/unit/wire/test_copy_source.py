@@ -80,3 +80,9 @@ def test_arbitrary_headers_only_raise_s3_errors(text: str) -> None:
     for header in (text, "bucket/" + text, "bucket/key?versionId=" + text):
         with contextlib.suppress(S3Error):
             parse_copy_source(header)
+
+
+@pytest.mark.parametrize("prefix", ["", "/", "https://s3.example.com/"])
+@pytest.mark.parametrize("key", ["cache/https://example.com/x", "HTTP://example.com/x"])
+def test_unencoded_url_inside_a_key_is_preserved(prefix, key):
+    assert parse_copy_source(f"{prefix}bucket/{key}") == CopySource("bucket", key)

@@ -41,6 +41,11 @@ _KINDS = {
     "rucket:platform:Bucket": "bucket",
     "rucket:platform:User": "user",
     "rucket:platform:AccessKey": "access key",
+    "rucket:platform:IamUser": "IAM user",
+    "rucket:platform:IamGroup": "IAM group",
+    "rucket:platform:IamRole": "IAM role",
+    "rucket:platform:IamPolicy": "IAM policy",
+    "rucket:platform:OidcProvider": "OIDC provider",
 }
 
 

@@ -132,7 +132,7 @@ class PacedCompaction:
             size_bytes = await self._tasks.run_blocking(self._compactions[self._current].step)
         except FileNotFoundError as error:
             raise DeviceUnavailableError(
-                f"a device disappeared during compaction: {error}"
+                f"a storage device disappeared while the job was running: {error}"
             ) from error
         finally:
             if not size_bytes:

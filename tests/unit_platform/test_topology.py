@@ -294,7 +294,7 @@ def test_members_may_talk_elsewhere() -> None:
             "Declare a single",
             id="two-devices",
         ),
-        pytest.param(node(devices=[]), "regions[0].nodes[0].devices", "0 devices", id="no-device"),
+        pytest.param(node(devices=[]), "regions[0].nodes[0].devices", "is empty", id="no-device"),
         pytest.param(
             region(name="EU west"), "regions[0].name", "is not a valid name", id="bad-name"
         ),

@@ -72,7 +72,9 @@ def _check_node(node: Node, path: str, *, has_members: bool) -> None:
 
 
 def _check_devices(node: Node, path: str) -> None:
-    if not node.devices or (len(node.devices) > 1 and node.host is None):
+    if not node.devices:
+        raise TopologyError(path, "the list of devices is empty. Declare at least one device")
+    if len(node.devices) > 1 and node.host is None:
         raise TopologyError(
             path,
             f"{len(node.devices)} devices are declared, but multiple devices require `substrate: "

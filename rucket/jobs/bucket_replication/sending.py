@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import math
 from collections import deque
 from dataclasses import dataclass, field
@@ -43,10 +42,6 @@ if TYPE_CHECKING:
 
 KeyName = tuple[int, str]
 """A bucket ID and an object key."""
-
-_FAILURES_MAX = 8
-
-_logger = logging.getLogger(__name__)
 
 
 class Lanes:

@@ -113,7 +113,7 @@ class MetricsServer:
     def _exposition(self) -> tuple[str, str, bytes]:
         try:
             return "200 OK", CONTENT_TYPE_PLAIN_0_0_4, generate_latest(self._registry)
-        except Exception:  # noqa: BLE001 -- the outermost place of this thread; sources are others'
+        except Exception:  # noqa: BLE001 -- a failing collector must not stop this thread
             _log.warning("failed to collect metrics", exc_info=True)
             return "503 Service Unavailable", _PLAIN_TEXT, b"Metrics can't be read now.\n"
 

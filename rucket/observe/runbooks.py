@@ -1,6 +1,6 @@
 """What to do about each problem. The steps ship with the server, so they need no internet access.
 
-The manual's section of each runbook is the same as in ``platform/monitoring/alerts.yaml``.
+Each runbook links to the same manual section as its alert in ``platform/monitoring/alerts.yaml``.
 """
 
 from __future__ import annotations

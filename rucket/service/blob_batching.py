@@ -119,7 +119,7 @@ class BlobBatcher:
         try:
             # After a timeout, any blobs that are still written become orphans.
             blob_ids = await self._tasks.result_of(device, writing)
-        except BaseException as error:  # noqa: BLE001 -- for whoever awaits them
+        except BaseException as error:  # noqa: BLE001 -- re-raised in each waiting request
             for blob in batch:
                 blob.error = error
                 blob.ended.set_result(None)

@@ -156,7 +156,7 @@ class ServiceContext:
         jobs: The background jobs of all nodes. Set only in gateway processes.
         monitoring: The status and history that each node records.
         is_full_alone: Returns whether this node is full while most other nodes are not. Blocks.
-        has_declared_state: Returns whether this start's declarations allow readiness.
+        has_declared_state: Returns whether readiness no longer waits for the declarations.
     """
 
     index: IndexReader

@@ -26,7 +26,7 @@ _logger = logging.getLogger(__name__)
 
 
 class WatermarkPublisher(Protocol):
-    """The lease in which a process publishes its watermark. All calls block."""
+    """The file in which a process publishes its watermark. All calls block."""
 
     def publish(self, watermark_hlc: int) -> None:
         """Publishes the watermark, which stays in effect for as long as this process lives.

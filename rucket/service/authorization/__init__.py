@@ -1,0 +1,1 @@
+"""Authorization: parses policies and ACLs, and decides whether a request is allowed."""

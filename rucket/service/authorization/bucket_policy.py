@@ -173,7 +173,7 @@ class Statement(NamedTuple):
         else:
             if not self.excludes_resources:
                 return False
-        for condition in self.conditions:  # noqa: SIM110 - every request comes by here
+        for condition in self.conditions:  # noqa: SIM110 - hot path of every request
             if not condition.holds(known):
                 return False
         return True

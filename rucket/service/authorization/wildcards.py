@@ -121,7 +121,7 @@ class Pattern:
         is_fixed = not any(isinstance(piece, _Variable) for run in self._pieces for piece in run)
         self._runs = [self._run(pieces, None) for pieces in self._pieces] if is_fixed else None
         # A fast path for prefix patterns such as bucket/*, which are the most common.
-        self._is_beginning = len(self._pieces) == 2 and self._pieces == [  # noqa: PLR2004 - what is before and behind one star
+        self._is_beginning = len(self._pieces) == 2 and self._pieces == [  # noqa: PLR2004 - the two sides of a single `*`
             [self._beginning] if self._beginning else [],
             [],
         ]

@@ -1,0 +1,1 @@
+"""S3 bucket replication: rules, targets, stored progress and replication status."""

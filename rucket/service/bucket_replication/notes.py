@@ -2,9 +2,9 @@
 
 Each target has a stream (`rucket.state.rules.stream_rules`) with a position and these notes::
 
-    'f' bucket_id, ordered(key), hlc, version_id, destination     Failure   a rejected version
-    'l' bucket_id, 8 random bytes                                 Look      a pending comparison
-    'a' bucket_id, ordered(key), hlc of the change                Look      a deferred key
+    'f' bucket_id, ordered(key), hlc, version_id, destination     a rejected version (`Failure`)
+    'l' bucket_id, 8 random bytes                                 a `PendingComparison`
+    'a' bucket_id, ordered(key), hlc of the change                a deferred key (same record)
 
 Most objects need no note. A version before the position that has no note has been replicated.
 """
@@ -155,7 +155,7 @@ def deferred_prefix(bucket_id: int | None = None, key: str | None = None) -> byt
 def defer_key(bucket_id: int, look: PendingComparison) -> StreamNote:
     """Builds the note that postpones the replication of a key.
 
-    The note covers the versions of the key `look.after` up to the timestamp `look.until_hlc`.
+    The comparison's `after` field is the key. The note covers its versions up to `until_hlc`.
     """
     note_key = deferred_prefix(bucket_id, look.after) + _NUMBER.pack(look.since_hlc)
     return StreamNote(note_key, LOOK.encode(look))

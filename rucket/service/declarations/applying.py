@@ -56,7 +56,7 @@ async def catch_up(gateway: ServiceContext) -> None:
 def _items(
     gateway: ServiceContext, declarations: Declarations
 ) -> list[tuple[str, Callable[[], Review]]]:
-    """Returns the title and the comparison of each item. Items follow those that they refer to."""
+    """Returns the title and the comparison of each item. Dependencies come first."""
     root = find_requester(gateway, gateway.settings.users[0].name)
     assert root is not None, "the first configured user is the root user"
     return [

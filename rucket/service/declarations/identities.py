@@ -177,7 +177,7 @@ def _group_id(snapshot: Snapshot, root: Requester, name: str) -> str:
 
 
 def _shared_id(gateway: ServiceContext, prefix: str, name: str) -> str:
-    """Returns an unused ID that all regions derive alike, or an empty string in a single region.
+    """Returns an unused ID that is the same in all regions, or "" if there is only one region.
 
     With random IDs, regions that start together would each create the record, and all but one of
     the records would be renamed. Regions keep deletion markers, so no ID is used twice.

@@ -27,7 +27,7 @@ NEW_CLUSTER_WAIT_S: Final = 60.0
 
 UNREACHABLE_WAIT_S: Final = 10.0
 SYNC_WAIT_S: Final = 60.0
-"""How long readiness waits for another region, if it is unreachable and if it responds."""
+"""How long readiness waits for an unreachable region and for a reachable region, respectively."""
 
 _CONFIRMATIONS: Final = 2
 """A region starts a full sync a moment before its handshake shows that, so it is polled twice."""

@@ -1,0 +1,1 @@
+"""Multi-region replication: sends and receives changes, and coordinates writes across regions."""

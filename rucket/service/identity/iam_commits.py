@@ -51,7 +51,7 @@ def require_support(gateway: ServiceContext, writes: Sequence[EntityWrite]) -> N
     """Checks that this cluster can store the writes and that all regions would enforce them.
 
     Raises:
-        InvalidRequest: An upgrade has not been finished.
+        InvalidRequest: An upgrade has not been finalized.
     """
     with gateway.index.snapshot() as snapshot:
         require_version(snapshot, IAM_VERSION)

@@ -78,7 +78,7 @@ async def create_service_key(
 
     Raises:
         InvalidArgument, MalformedPolicy: A value is invalid.
-        InvalidRequest: The cluster has not finished its upgrade.
+        InvalidRequest: The cluster has not finalized its upgrade.
         EntityAlreadyExists: Another key has the ID.
         LimitExceeded: The user has too many keys.
     """

@@ -27,7 +27,7 @@ class KeyDerivationQueue:
 
     @contextmanager
     def admitted(self, user_id: str) -> Iterator[None]:
-        """Reserves a place for a request, so that it cannot be refused after it has taken effect.
+        """Reserves a slot for a request, so that it cannot be refused after it has taken effect.
 
         Raises:
             SlowDown: Too many requests are in progress, in total or for this user.

@@ -60,7 +60,7 @@ def require_sessions(gateway: ServiceContext) -> None:
     """Checks that every node supports session tokens.
 
     Raises:
-        InvalidRequest: The upgrade has not been finished.
+        InvalidRequest: The upgrade has not been finalized.
     """
     gateway.index.read(lambda snapshot: require_version(snapshot, SESSIONS_VERSION))
 

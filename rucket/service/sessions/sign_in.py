@@ -1,4 +1,4 @@
-"""GetSignInToken and SignOut, with which an application acts for a user without keeping the key."""
+"""GetSignInToken and SignOut, which let an application act for a user without storing the key."""
 
 from __future__ import annotations
 

@@ -232,8 +232,10 @@ class StoredMetrics(Collector):
     def collect(self) -> Iterator[GaugeMetricFamily]:
         """Yields the bucket, object, byte and upload totals."""
         counts = self._count()
-        yield GaugeMetricFamily("rucket_buckets_total", "Buckets.", counts.bucket_count)
-        yield GaugeMetricFamily("rucket_objects_total", "Objects.", counts.object_count)
+        yield GaugeMetricFamily("rucket_buckets_total", "Number of buckets.", counts.bucket_count)
+        yield GaugeMetricFamily(
+            "rucket_objects_total", "Number of stored objects.", counts.object_count
+        )
         yield GaugeMetricFamily(
             "rucket_storage_bytes_total",
             "Total size of stored objects, in bytes.",

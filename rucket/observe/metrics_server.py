@@ -98,7 +98,7 @@ class MetricsServer:
         method, _, rest = request_line.partition(" ")
         path = rest.partition(" ")[0].partition("?")[0]
         if path != "/metrics":
-            status, kind, body = "404 Not Found", _PLAIN_TEXT, b"GET /metrics is all there is.\n"
+            status, kind, body = "404 Not Found", _PLAIN_TEXT, b"Not found. Use /metrics.\n"
         elif method != "GET":
             status, kind, body = "405 Method Not Allowed", _PLAIN_TEXT, b"Use GET.\n"
         else:
@@ -115,7 +115,7 @@ class MetricsServer:
             return "200 OK", CONTENT_TYPE_PLAIN_0_0_4, generate_latest(self._registry)
         except Exception:  # noqa: BLE001 -- a failing collector must not stop this thread
             _log.warning("failed to collect metrics", exc_info=True)
-            return "503 Service Unavailable", _PLAIN_TEXT, b"Metrics can't be read now.\n"
+            return "503 Service Unavailable", _PLAIN_TEXT, b"Failed to collect metrics.\n"
 
 
 def _receive_request_line(client: socket.socket) -> str | None:

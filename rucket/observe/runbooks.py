@@ -119,7 +119,7 @@ RUNBOOKS: Final = {
         "list shows the error.",
         "Check in the same list whether a backup is still running.",
         "In a cluster, run `rucket cluster status` and look for a node that is far behind.",
-        "Search the leader's log for `deleted blobs can't be removed now`, which names an "
+        "Search the leader's log for `cannot free the space of deleted blobs`, which names an "
         "unresponsive device.",
     ),
     "RucketDeviceUndrainable": _runbook(
@@ -174,7 +174,8 @@ RUNBOOKS: Final = {
     ),
     "RucketConnectionsRefused": _runbook(
         "troubleshooting.md#it-runs-and-says",
-        "Search the node's log for `is refused`. The message shows the remote address.",
+        "Search the node's log for `refused a cluster connection`. The message shows the remote "
+        "address.",
         "If the address belongs to a node, give both nodes the same `cluster.secret`, "
         "`cluster.peer_keys` and `cluster.peers`.",
         "Otherwise, restrict the cluster ports with a firewall.",

@@ -41,7 +41,7 @@ def require_version(snapshot: Snapshot, version: int) -> None:
     """
     if cluster_version(snapshot) < version:
         raise InvalidRequest(
-            "This operation is unavailable until the upgrade is finished. Upgrade all nodes to "
-            "this release. If storage.finish_upgrades is set to manual, also run rucket cluster "
-            "finish-upgrade."
+            "This operation is unavailable until the upgrade is finalized. Upgrade all nodes to "
+            "this release. If storage.finish_upgrades is set to manual, also run `rucket "
+            "cluster finish-upgrade`."
         )

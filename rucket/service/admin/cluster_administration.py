@@ -43,7 +43,7 @@ _NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?")
 _REASON_S_MAX: Final = 2.0
 _HAS_LEFT: Final = (
     "this node has left its cluster. Stop the node, or add it again with an empty data_dir "
-    "(rucket cluster add-node)"
+    "(`rucket cluster add-node`)"
 )
 
 
@@ -236,10 +236,10 @@ async def add_node(
     present = _present(gateway)
     for node in present.values():
         if name == node.name or node.address == str(place):
-            raise InvalidRequest(f"{node.name} at {node.address} is already in the cluster.")
+            raise InvalidRequest(f"Node {node.name} at {node.address} is already in the cluster.")
         if _share_a_port(place, node):
             raise InvalidRequest(
-                f"{node.name} at {node.address} already uses that port. Each node uses two "
+                f"Node {node.name} at {node.address} already uses that port. Each node uses two "
                 "consecutive ports. Choose another port."
             )
     wanted = ClusterNode(name, str(place), may_vote=may_vote)
@@ -298,8 +298,8 @@ async def remove_node(
     unreachable = [node.name for node in left if node.name not in there]
     if is_lost and name in there and len(left) - len(unreachable) < NODE_COUNT_MIN:
         raise RegionNeedsNode(
-            f"{name} is still running, but {' and '.join(unreachable)} cannot be reached. A forced "
-            "removal would leave fewer than three working nodes. Start or replace the "
+            f"Node {name} is still running, but {' and '.join(unreachable)} cannot be reached. A "
+            "forced removal would leave fewer than three working nodes. Start or replace the "
             f"unreachable nodes first, or remove {name} without force."
         )
     if is_lost and name in there:
@@ -334,7 +334,7 @@ async def _require_safe_to_destroy(
             f"This check excludes nodes that are leaving: {', '.join(leaving)}. " if leaving else ""
         )
         raise RegionNeedsNode(
-            f"{name} is still running, and the cluster still needs it. "
+            f"Node {name} is still running, and the cluster still needs it. "
             f"{' '.join(verdict.reasons)} {note}To move its data to other nodes first, remove "
             f"{name} without force."
         )
@@ -358,8 +358,8 @@ async def _claim_removal(
         if node.state is NodeState.MEMBER:
             await _set_state(gateway, node.name, NodeState.MEMBER)
         raise RegionNeedsNode(
-            f"{node.name} was not removed, because the removal of {', '.join(others)} began at the "
-            "same time. Remove one node at a time."
+            f"Node {node.name} was not removed, because the removal of {', '.join(others)} began "
+            "at the same time. Remove one node at a time."
         )
 
 

@@ -187,7 +187,7 @@ def _missing_raft_quorum(view: ClusterView, names: Collection[str], gone: Collec
 
 def _remedy_for(voter: MemberView, gone: Collection[str]) -> str:
     if voter.name in gone:
-        return f"Wait until another node votes in place of {voter.name}."
+        return f"Wait until another node replaces {voter.name} as a voter."
     if voter.role == UNREACHABLE:
         return f"Start {voter.name} first."
     return f"Wait until {voter.name} can vote again."

@@ -86,7 +86,7 @@ async def finish_upgrade(gateway: ServiceContext) -> Upgrade:
         return upgrade
     if upgrade.hindrance:
         raise InvalidRequest(
-            f"The upgrade cannot be finished now: {upgrade.hindrance}. Upgrade or start those "
+            f"The upgrade cannot be finalized now: {upgrade.hindrance}. Upgrade or start those "
             "nodes, or remove them from the cluster, and try again."
         )
     committed(await gateway.commits.commit(RaiseClusterVersion(new_commit_id(gateway), NEWEST)))

@@ -332,7 +332,7 @@ def check_keys_for_version(policy: BucketPolicy, version: int) -> None:
             if is_new_key(condition.key) and is_identity_policy_key(condition.key):
                 raise MalformedPolicy(
                     f"The condition key {condition.key} requires cluster version "
-                    f"{NEW_KEYS_VERSION}. Finish the upgrade of all nodes first."
+                    f"{NEW_KEYS_VERSION}. Upgrade all nodes and finalize the upgrade first."
                 )
 
 

@@ -80,7 +80,7 @@ def _items(
 
 
 async def _apply(gateway: ServiceContext, title: str, review_item: Callable[[], Review]) -> None:
-    reason = "Other requests keep changing it."
+    reason = "Concurrent requests keep modifying the item."
     for _ in range(_ROUNDS_MAX):
         try:
             review = review_item()

@@ -77,9 +77,9 @@ async def _await_version(gateway: ServiceContext, allow_readiness: Callable[[], 
     if (version := gateway.index.read(cluster_version)) >= IAM_VERSION:
         return
     _logger.error(
-        "Declarations require cluster version %d, but version %d is active. They will be applied "
-        "when the upgrade is finished. Upgrade all nodes. If storage.finish_upgrades is manual, "
-        "also run rucket cluster finish-upgrade.",
+        "Declarations require cluster version %d, but version %d is active. They will be "
+        "applied when the upgrade is finalized. Upgrade all nodes. If storage.finish_upgrades "
+        "is manual, also run `rucket cluster finish-upgrade`.",
         IAM_VERSION,
         version,
     )
@@ -115,7 +115,7 @@ async def _await_regions(
             reported_s = now_s
             _logger.warning(
                 "The declarations will be applied when the changes from these regions have "
-                "arrived: %s. Run rucket geo status in each region to check the replication.",
+                "arrived: %s. Run `rucket geo status` in each region to check the replication.",
                 ", ".join(overdue),
             )
             allow_readiness()

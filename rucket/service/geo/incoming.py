@@ -231,7 +231,7 @@ class IncomingChanges:
             if not is_storable(entity, version):
                 raise RegionRefusesError(
                     f"the receiving region has cluster version {version}, which does not support "
-                    f"records of kind {entity.key.kind}. Upgrade that region and finish the "
+                    f"records of kind {entity.key.kind}. Upgrade that region and finalize the "
                     "upgrade"
                 )
         for start in range(0, len(new), _ENTITIES_PER_COMMAND):

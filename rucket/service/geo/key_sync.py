@@ -311,7 +311,7 @@ class KeySync:
     def _check_joined(self) -> None:
         if not self._gateway.index.read(joined_as):
             raise RegionRefusesError(
-                "this region has not joined the other regions. Run rucket geo join"
+                "this region has not joined the other regions. Run `rucket geo join`"
             )
 
     def _changes(self, bucket_name: str, refs: Sequence[ObjectRef], select: Select) -> list[Change]:

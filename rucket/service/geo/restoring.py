@@ -192,8 +192,8 @@ class Restore:
             if gateway.clock.monotonic_s() >= deadline_s:
                 raise ConfigurationError(
                     f"the backup needs cluster version {needed}, but this cluster has version "
-                    f"{version}. Start all nodes with this release, run rucket cluster "
-                    "finish-upgrade, and restore again"
+                    f"{version}. Start all nodes with this release, run `rucket cluster "
+                    "finish-upgrade`, and restore again"
                 )
             await gateway.tasks.sleep(_PAUSE_S)
 

@@ -54,8 +54,8 @@ async def open_upload(gateway: ServiceContext, request: UploadRequest) -> Upload
     )
     if not isinstance(outcome, Committed):
         raise RegionRefusesError(
-            "the receiving region has not joined the other regions. Run rucket geo join in that "
-            "region"
+            "the receiving region has not joined the other regions. Run `rucket geo join` in "
+            "that region"
         )
     return UploadState(upload_id)
 

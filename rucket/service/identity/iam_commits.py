@@ -59,7 +59,7 @@ def require_support(gateway: ServiceContext, writes: Sequence[EntityWrite]) -> N
     if behind and any(each.key.kind in _RESTRICTING and each.value is not None for each in writes):
         raise InvalidRequest(
             f"Region {behind[0]} would not enforce this change, because it has not been "
-            "upgraded. Upgrade that region to this release, finish the upgrade, and try again."
+            "upgraded. Upgrade that region to this release, finalize the upgrade, and try again."
         )
 
 

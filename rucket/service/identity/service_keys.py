@@ -195,8 +195,8 @@ def _check(gateway: ServiceContext, properties: KeyProperties) -> None:
 def _check_capacity(snapshot: Snapshot, user_id: str) -> None:
     if cluster_version(snapshot) < SERVICE_KEYS_VERSION:
         raise InvalidRequest(
-            f"Service keys need cluster version {SERVICE_KEYS_VERSION}. Finish the upgrade and try "
-            "again."
+            f"Service keys need cluster version {SERVICE_KEYS_VERSION}. Finalize the upgrade and "
+            "try again."
         )
     owned = OWNED_KEY.entities_of(snapshot, user_id)
     if sum(entity.value is not None for entity in owned) >= KEYS_PER_USER_MAX:

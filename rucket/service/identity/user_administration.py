@@ -258,8 +258,8 @@ async def delete_user(gateway: ServiceContext, name: str) -> None:
         names = [row_key[len(owned) :].decode() for row_key, _ in rows[:BUCKETS_NAMED_MAX]]
         more = " and more" if len(rows) > BUCKETS_NAMED_MAX else ""
         raise UserOwnsBuckets(
-            f"{name} owns the buckets {', '.join(names)}{more}. Delete them, or transfer them to "
-            "another user (rucket admin bucket give)."
+            f"User {name} owns the buckets {', '.join(names)}{more}. Delete them, or transfer "
+            "them to another user with `rucket admin bucket give`."
         )
     committed(await gateway.commits.commit(DeleteUser(new_commit_id(gateway), name)))
     # Delete the IAM users. The account can no longer create new users.

@@ -104,8 +104,8 @@ def check_notifications(
         usable = usable_targets(gateway.settings, snapshot, bucket.owner_id)
     if version < NOTIFICATIONS_VERSION:
         raise InvalidRequest(
-            f"Bucket notifications require cluster version {NOTIFICATIONS_VERSION}. Finish the "
-            "upgrade of all nodes first."
+            f"Bucket notifications require cluster version {NOTIFICATIONS_VERSION}. Upgrade all "
+            "nodes and finalize the upgrade first."
         )
     return check_rules(wanted, usable)
 

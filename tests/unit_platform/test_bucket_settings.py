@@ -86,7 +86,11 @@ REFUSED_BY_S3 = [
         "only a Prefix",
     ),
     (cors(AllowedMethods=["FETCH"]), "cors.CORSRules[0].AllowedMethods[0]", "GET, PUT"),
-    (cors(AllowedOrigins=["*.*"]), "cors.CORSRules[0].AllowedOrigins[0]", "'*' wildcards (the limit is 1)"),
+    (
+        cors(AllowedOrigins=["*.*"]),
+        "cors.CORSRules[0].AllowedOrigins[0]",
+        "'*' wildcards (the limit is 1)",
+    ),
     (lock(Mode="GOVERNANCE"), "object_lock.Rule.DefaultRetention", "exactly one of Days, Years"),
     (lock(Mode="GOVERNANCE", Days=0), "object_lock.Rule.DefaultRetention.Days", "1 to 36500"),
     (lock(Days=1), "object_lock.Rule.DefaultRetention.Mode", "is missing"),

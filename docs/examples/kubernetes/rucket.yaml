@@ -240,7 +240,7 @@ data:
                 except ssl.SSLCertVerificationError as error:
                     raise AccessError(f"The certificate of {pod.name} is untrusted: {error}") from error
                 except (OSError, http.client.HTTPException) as error:
-                    raise AdminError(f"{pod.name} did not respond: {error}") from error
+                    raise AdminError(f"Pod {pod.name} did not respond: {error}") from error
                 if status != 403:
                     break
             if status < 300:
@@ -249,7 +249,7 @@ data:
             kind = {403: AccessError, 404: UnsupportedError}.get(status, AdminError)
             if "NoSuchNode" in detail:
                 kind = AdminError
-            raise kind(f"{pod.name} refused {method} {target} with HTTP {status}: {detail}")
+            raise kind(f"Pod {pod.name} refused {method} {target} with HTTP {status}: {detail}")
     
         def request_any(
             self, pods: Sequence[Pod], method: str, target: str, timeout_s: float = TIMEOUT_S
@@ -324,7 +324,7 @@ data:
             url = f"{pod.scheme}://{host}:{PORT}{target}"
             headers = signed_headers(method, url, content, credentials, "us-east-1")
             with closing(http.client.HTTPConnection(host, PORT)) as connection:
-                # DNS can still have the address of the pod's predecessor.
+                # DNS may still resolve to an earlier pod with the same name.
                 connection.sock = socket.create_connection((pod.address, PORT), CONNECT_TIMEOUT_S)
                 _detect_dead_peer(connection.sock)
                 if pod.scheme == "https":
@@ -415,7 +415,9 @@ data:
                 message = json.loads(detail).get("message") if detail.startswith("{") else detail
                 raise KubernetesError(f"Kubernetes refused {method} {path}: {message}") from None
             except (OSError, http.client.HTTPException) as error:
-                raise KubernetesError(f"{method} {path} failed: {error}") from error
+                raise KubernetesError(
+                    f"Kubernetes API request {method} {path} failed: {error}"
+                ) from error
     
         @cached_property
         def _trust(self) -> ssl.SSLContext:
@@ -476,7 +478,7 @@ data:
             update_revision: the revision that all pods should run. Empty until Kubernetes has
                 processed the latest change.
             claim_sizes: the size of each volume claim template, by name.
-            existing_claim: the claim that is the data volume in place of a template, if any.
+            existing_claim: the existing claim that is used as the data volume, if any.
             was_restarted: whether `kubectl rollout restart` has annotated the pod template.
         """
     
@@ -793,7 +795,8 @@ data:
                 "This pod will become ready when the guard controller confirms that "
                 f"{following.name} can be stopped safely."
             )
-            # The pod above may be waiting for this pod's predecessor. This pod pauses the update now.
+            # The pod with the next higher ordinal may still be waiting for the old instance of this
+            # pod. Open its gate, because this pod now pauses the update.
             if (above := workload.pod(f"{set_name}-{pod.ordinal + 1}")) and above.is_held:
                 open_gate(api, above)
         else:
@@ -907,7 +910,7 @@ data:
     
         def reconcile(self, workload: Workload, now: float) -> None:
             """Checks the pods once and updates their labels."""
-            # A scale-down must block evictions at once, also if the cluster is slow to respond.
+            # A scale-down must block evictions immediately, even if the cluster is slow to respond.
             was_blocked = bool(self._block_for_nodes_without_pods(workload))
             is_idle = all(pod.state == IN_SYNC and pod.is_serving for pod in workload.pods)
             if is_idle and not (was_blocked or self._behind_since) and now < self._idle_until:
@@ -941,7 +944,7 @@ data:
                     self._label(pod, DOWN if is_down and len(verified) >= workload.replicas - 1 else "")
             behind = [pod.name for pod in workload.pods if pod not in (*verified, *synced)]
             if behind and not problem:
-                problem = f"These pods are down or are still being refilled: {', '.join(behind)}."
+                problem = f"These pods are down or are still being backfilled: {', '.join(behind)}."
             if candidates := [pod for pod in synced if pod not in verified]:
                 # The backlog is a node's own report. The check confirms it from the stored blobs.
                 peer = (verified or candidates)[0]
@@ -1323,7 +1326,7 @@ spec:
         app.kubernetes.io/instance: rucket
         app.kubernetes.io/name: rucket-guard
       annotations:
-        checksum/scripts: 4a611f34fdcdd34202366e5e0b7fd8a90c5738ab7f105a66381011c8d60c2862
+        checksum/scripts: c8d89ee1787a17dfe44e910194a4e4f8bca66e5a4320cb16bd4c5cf73edfc6a0
         checksum/credentials: f1cb6875583384f518539b2eef47afb6d8775c0458e1e00e70d79a4a9415438d
     spec:
       serviceAccountName: "rucket-guard"

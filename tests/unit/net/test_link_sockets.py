@@ -61,8 +61,7 @@ def test_a_node_that_refuses_the_link_is_reported_but_not_marked_down(
 
     assert (
         "node one refused the connection for blob transfers: "
-        "unexpected response to the protocol upgrade: HTTP/1.1 404"
-        in caplog.text
+        "unexpected response to the protocol upgrade: HTTP/1.1 404" in caplog.text
     )
 
 

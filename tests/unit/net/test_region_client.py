@@ -116,7 +116,8 @@ def test_a_full_region_is_told_from_one_that_is_gone():
     with _region(identity) as client, pytest.raises(RegionRefusesError) as error:
         client.handshake("eu")
     assert (
-        str(error.value) == "region us refused the request: the region is out of space: free some on /data"
+        str(error.value)
+        == "region us refused the request: the region is out of space: free some on /data"
     )
 
 

@@ -134,7 +134,7 @@ def test_a_removed_voter_does_not_count_although_it_still_runs() -> None:
         await _change(gateway, "c", state=NodeState.GONE)
 
         (reason,) = (await check_nodes(gateway, ["b"], Check.STOP)).reasons
-        assert "Wait until another node votes in place of c" in reason
+        assert "Wait until another node replaces c as a voter" in reason
 
     asyncio.run(scenario())
 

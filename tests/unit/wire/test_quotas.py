@@ -198,6 +198,6 @@ def test_a_quota_needs_a_finished_upgrade() -> None:
 
         response = await setting.root.request("PUT", _QUOTA, b'{"max_bytes": 1}')
 
-        assert b"until the upgrade is finished" in response.body
+        assert b"until the upgrade is finalized" in response.body
 
     run(scenario)

@@ -212,7 +212,7 @@ async def test_an_invalid_key_changes_nothing(sites: Sites, fields):
 async def test_keys_need_the_finished_upgrade(sites: Sites):
     answer = await configured(await sites.add("", 4), ROOT).send("POST", KEYS, {})
 
-    assert (answer.status, b"Finish the upgrade" in answer.body) == (400, True)
+    assert (answer.status, b"Finalize the upgrade" in answer.body) == (400, True)
 
 
 @pytest.mark.parametrize("query", ["user=alice", "all=true"])
